@@ -48,7 +48,7 @@ export const liveness: readonly Mutant[] = [
       "2",
       "The primary moves to a node that no standby can connect to either.",
       "src/control/failover/stranded.js",
-      { " && canCommit(member)": "", " && ownHandicapOf(input, member) === 0": "" },
+      { " && canCommit(member)": "", ' && ownHandicapOf(input, member) === "fit"': "" },
     ),
   ),
   exposedBy(

@@ -22,8 +22,8 @@ export interface ShowOptions {
 
 /** Sorts the primary first, then by name. */
 function sorted(view: NodeView): MemberView[] {
-  const rank = (member: MemberView) => (member.role === "primary" || member === standbyLeaderOf(view) ? 0 : 1);
-  return [...view.members].sort((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1));
+  const leads = (member: MemberView) => member.role === "primary" || member === standbyLeaderOf(view);
+  return [...view.members].sort((a, b) => Number(leads(b)) - Number(leads(a)) || (a.name < b.name ? -1 : 1));
 }
 
 export function showCluster(view: NodeView, options: ShowOptions): string {

@@ -17,7 +17,7 @@ import type { MemberView, NodeView } from "../../control/view/node-view.js";
 import { errorCode } from "../../storage/errors.js";
 import { readText } from "../../storage/limited-read.js";
 import type { RpcResponse } from "../../transport/types.js";
-import { CliError, exitCodes, hintOf } from "../errors.js";
+import { CliError, type ExitCode, exitCodes, hintOf } from "../errors.js";
 import { splitHostPort } from "./address.js";
 import { answerTimeoutMs, askSocket, misunderstood, parseAnswer } from "./agent-socket.js";
 import { type CredentialFlags, readCredentials, unreadable } from "./credentials.js";
@@ -277,9 +277,9 @@ const temporaryRefusals: ReadonlySet<string> = new Set([
   "internal",
 ]);
 
-/** Returns 1 for temporary conditions and 2 for those that need an operator. */
-export function refusalExitCode(code: string): 1 | 2 {
-  return temporaryRefusals.has(code) ? 1 : 2;
+/** A retry may help after a temporary condition. The others need an operator. */
+export function refusalExitCode(code: string): ExitCode {
+  return temporaryRefusals.has(code) ? exitCodes.failed : exitCodes.refused;
 }
 
 async function remoteAgent(address: string, options: TargetOptions): Promise<AgentClient> {

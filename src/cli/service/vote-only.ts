@@ -85,8 +85,8 @@ export class VoteOnlyAgent implements Assistant {
     else if (this.#percent !== null) voter.input?.write(`${this.#percent}\n`);
     const exit = await voter.exit;
     this.#voter = null;
-    if (exit === exitCodes.done || exit === exitCodes.refused) return null;
-    return typeof exit === "number" ? `exited with ${exit}` : exit;
+    if (exit.kind === "abnormal") return exit.how;
+    return exit.code === exitCodes.done || exit.code === exitCodes.refused ? null : `exited with ${exit.code}`;
   }
 }
 
@@ -112,11 +112,14 @@ export async function voteWhileMissed(
   clearTimeout(timer);
 }
 
+type VoterExit =
+  | { readonly kind: "exited"; readonly code: number }
+  | { readonly kind: "abnormal"; readonly how: string };
+
 interface Voter {
   /** It closes when this process exits for any reason, and the agent then exits too. */
   readonly input: Writable | null;
-  /** Resolves with the exit code, or else with what happened to the process. */
-  readonly exit: Promise<number | string>;
+  readonly exit: Promise<VoterExit>;
   signal(name: NodeJS.Signals): void;
 }
 
@@ -132,8 +135,8 @@ export async function engageSurvivor(
   const call = await callHolder(stateDir, compatibilityKey() + JSON.stringify(order)).catch(() => null);
   if (call === null) return null;
   const { socket, pid } = call;
-  let ending: number | string = "was killed";
-  const exit = new Promise<number | string>((resolve) => socket.on("close", () => resolve(ending)));
+  let ending: VoterExit = { kind: "abnormal", how: "was killed" };
+  const exit = new Promise<VoterExit>((resolve) => socket.on("close", () => resolve(ending)));
   socket.setTimeout(answerTimeoutMs, () => socket.destroy());
   return new Promise((resolve) => {
     void exit.then(() => resolve(null));
@@ -142,7 +145,7 @@ export async function engageSurvivor(
       .on("line", (line) => {
         const news = parseNews(line);
         if ("log" in news) process.stderr.write(news.log);
-        else if ("exitCode" in news) ending = news.exitCode;
+        else if ("exitCode" in news) ending = { kind: "exited", code: news.exitCode };
         else if ("isBusy" in news) onBusy?.();
         else resolve({ input: socket.setTimeout(0), exit, signal: (name) => signalUnlessGone(pid, name) });
       });
@@ -171,9 +174,11 @@ function startVoter(
   const child = spawn(program, [...first, "stand-in", stateDir, ...flags], { stdio: ["pipe", "pipe", "inherit"] });
   child.stdout?.on("data", () => onBusy?.());
   child.stdin?.on("error", () => undefined);
-  const exit = new Promise<number | string>((resolve) => {
-    child.on("error", (error) => resolve(`could not be started: ${error.message}`));
-    child.on("exit", (code, signal) => resolve(code ?? `exited with ${signal}`));
+  const exit = new Promise<VoterExit>((resolve) => {
+    child.on("error", (error) => resolve({ kind: "abnormal", how: `could not be started: ${error.message}` }));
+    child.on("exit", (code, signal) =>
+      resolve(code === null ? { kind: "abnormal", how: `exited with ${signal}` } : { kind: "exited", code }),
+    );
   });
   return { input: child.stdin, exit, signal: (name) => void (child.pid !== undefined && child.kill(name)) };
 }

@@ -1,6 +1,7 @@
 /** Arranges the findings for a person: one entry for each cause, and verdicts that begin with the worst truth. */
 
 import { bySeverity, type Finding } from "../values/findings.js";
+import { byOrder } from "../values/order.js";
 import type { NodeView } from "../view/node-view.js";
 import type { Diagnosis } from "./diagnosis.js";
 import { describeOutlook, isAgentAlive, type Outlook } from "./outlook.js";
@@ -34,10 +35,10 @@ export function groupByCause(findings: readonly Diagnosis[]): Problem[] {
       const fixes = [cause, ...parts.filter((part) => hasFurtherRemedy(part, cause))].map(({ fix }) => fix);
       return { level: worst.level, cause, parts, fixes: [...new Set(fixes)], effects: describeEffects(parts) };
     })
-    .sort((a, b) => bySeverity(a, b) || repairRank(a) - repairRank(b));
+    .sort((a, b) => bySeverity(a, b) || byRepairOrder(areaOf(a), areaOf(b)));
 }
 
-/** An outage can be ended without the node that has caused it, and a stopped server may have a second fault. */
+/** Keep a part's fix if it works while the cause remains. */
 function hasFurtherRemedy(part: Diagnosis, cause: Diagnosis): boolean {
   return isOutage(part) || (part.check === "node" && part.level === "error" && part.node === cause.node);
 }
@@ -47,9 +48,11 @@ function isOutage({ node, blocks }: Diagnosis): boolean {
 }
 
 /** The nodes come first, because the ways out of an outage can lose commits. Proxies and backups need a primary. */
-function repairRank({ cause: { check } }: Problem): number {
-  if (check === "pooler" || check === "backup") return 2;
-  return check === "failover" || check === "waiting" ? 1 : 0;
+const byRepairOrder = byOrder("node", "outage", "service");
+
+function areaOf({ cause: { check } }: Problem) {
+  if (check === "pooler" || check === "backup") return "service";
+  return check === "failover" || check === "waiting" ? "outage" : "node";
 }
 
 /** A check that could not run says nothing that the cause does not. */

@@ -25,7 +25,7 @@ import { tokensEqual } from "../values/token.js";
 import { hasAllWal, hasEveryCommit, lastCommitOf, mayHaveUnflushedCommits } from "./completeness.js";
 import { judgeCrash } from "./crash-wait.js";
 import type { LeaderInput } from "./decisions.js";
-import { handicapOf, handicapWorthLossOf } from "./handicap.js";
+import { compareHandicaps, handicapOf, handicapWorthLossOf } from "./handicap.js";
 import { judgeLag, type LagVerdict, type PrimaryEnd, primaryEnd, sharedUpTo } from "./lag.js";
 import { holderWaitMs } from "./lease.js";
 import { estimateLoss, nothingLost } from "./lineage/loss.js";
@@ -246,7 +246,7 @@ function healthierCandidate(
   const fitter = eligible.filter(
     (one) =>
       byFitness(input, one, first, handicapWorthLossOf) < 0 &&
-      handicapWorthLossOf(input, one.member) < handicapWorthLossOf(input, first.member) &&
+      compareHandicaps(handicapWorthLossOf(input, one.member), handicapWorthLossOf(input, first.member)) < 0 &&
       tokensEqual(one.report.token, first.report.token) &&
       isWithinLag(input, recruit, first, one) &&
       (mayLoseCommits || hasEveryCommit(input, one) || judgeCrash(input, recruit, one).waits),
@@ -316,7 +316,7 @@ function bySuitability(input: LeaderInput, recruit: Recruit, a: Candidate, b: Ca
     const count = unopenedPromotions(input.state).filter(({ holder }) => holder === member.id).length;
     return Math.max(0, count - 1);
   };
-  const byHandicap = handicapOf(input, a.member) - handicapOf(input, b.member);
+  const byHandicap = compareHandicaps(handicapOf(input, a.member), handicapOf(input, b.member));
   return isTarget(b) - isTarget(a) || isDeposed(a) - isDeposed(b) || failures(a) - failures(b) || byHandicap;
 }
 
@@ -328,7 +328,9 @@ function byFitness(
   handicap = handicapOf,
 ): number {
   const failed = unopenedPromotions(input.state).map(({ holder }) => holder);
-  return failed.lastIndexOf(a.id) - failed.lastIndexOf(b.id) || handicap(input, a) - handicap(input, b);
+  return (
+    failed.lastIndexOf(a.id) - failed.lastIndexOf(b.id) || compareHandicaps(handicap(input, a), handicap(input, b))
+  );
 }
 
 /** Best first: by position, then by `byFitness`, and then by preferred site, failover priority and lowest member ID. */

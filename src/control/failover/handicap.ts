@@ -5,37 +5,43 @@ import type { Gossip } from "../peers/gossip.js";
 import { differingLibraries } from "../peers/gossip.js";
 import type { Member } from "../state/member.js";
 import { failsToFollow, findsPortClosed } from "../values/node-facts.js";
+import { byOrder } from "../values/order.js";
 import type { LeaderInput } from "./decisions.js";
 import { heardWithin } from "./positions.js";
 
 type Input = Pick<LeaderInput, "state" | "gossip" | "now">;
 
-/** 2 if the node is not expected to serve as the primary, 1 if its text indexes would be invalid, and otherwise 0. */
-export function handicapOf(input: Input, member: Member): number {
-  return isOutOfReach(input, member) ? 2 : ownHandicapOf(input, member);
+/** With another collation, the node's text indexes would be invalid. An unfit node is not expected to serve as the primary. */
+export type Handicap = "fit" | "other-collation" | "unfit";
+
+/** The smaller handicap comes first. */
+export const compareHandicaps = byOrder<Handicap>("fit", "other-collation", "unfit");
+
+export function handicapOf(input: Input, member: Member): Handicap {
+  return isOutOfReach(input, member) ? "unfit" : ownHandicapOf(input, member);
 }
 
 /** The part of the handicap that does not depend on which nodes can connect to this one. */
-export function ownHandicapOf(input: Omit<Input, "now">, member: Member): number {
+export function ownHandicapOf(input: Omit<Input, "now">, member: Member): Handicap {
   const reported = input.gossip.get(member.id)?.gossip;
-  if (reported?.facts?.cannotBePromoted) return 2;
+  if (reported?.facts?.cannotBePromoted) return "unfit";
   const own = reported?.collations ?? {};
   const primary = lastPrimaryOf(input)?.collations ?? {};
-  return Number(differingLibraries(own, primary).length > 0);
+  return differingLibraries(own, primary).length > 0 ? "other-collation" : "fit";
 }
 
 /** What the primary must expect. The standbys may confirm that a port is closed only after the primary is lost. */
-export function expectedHandicapOf(input: Omit<Input, "now">, member: Member): number {
-  return findsPortClosed(lastPrimaryOf(input)?.facts, member.id) ? 2 : ownHandicapOf(input, member);
+export function expectedHandicapOf(input: Omit<Input, "now">, member: Member): Handicap {
+  return findsPortClosed(lastPrimaryOf(input)?.facts, member.id) ? "unfit" : ownHandicapOf(input, member);
 }
 
 /**
  * The part of the handicap for which an election may discard WAL that only this node has. If logical replication has
  * relied on the node, that WAL may have left the cluster.
  */
-export function handicapWorthLossOf(input: Input, member: Member): number {
+export function handicapWorthLossOf(input: Input, member: Member): Handicap {
   const isReliedOn = lastPrimaryOf(input)?.reliedOn?.includes(member.id) ?? true;
-  return isReliedOn && ownHandicapOf(input, member) < 2 ? 0 : handicapOf(input, member);
+  return isReliedOn && ownHandicapOf(input, member) !== "unfit" ? "fit" : handicapOf(input, member);
 }
 
 function lastPrimaryOf({ state, gossip }: Omit<Input, "now">): Gossip | undefined {
@@ -47,7 +53,7 @@ function lastPrimaryOf({ state, gossip }: Omit<Input, "now">): Gossip | undefine
  * it has to follow its successor.
  */
 export function needsConsent(input: Input, member: Member): boolean {
-  return failsToFollow(lastPrimaryOf(input)?.facts, member.id) || handicapOf(input, member) > 0;
+  return failsToFollow(lastPrimaryOf(input)?.facts, member.id) || handicapOf(input, member) !== "fit";
 }
 
 /** True if no other server reaches this node's port, or too few could replicate from it to confirm its commits. */

@@ -13,7 +13,7 @@ import { compareLsn } from "../values/lsn.js";
 import { failsToFollow } from "../values/node-facts.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
-import { handicapOf, ownHandicapOf } from "./handicap.js";
+import { compareHandicaps, handicapOf, ownHandicapOf } from "./handicap.js";
 import { electors, heardWithin, isActive, onlyVotes } from "./positions.js";
 import { quorumPolicy, strongestSet } from "./quorum/sync-set.js";
 
@@ -60,9 +60,9 @@ export function replacementOfStranded(input: LeaderInput): Member | undefined {
     const futureStandbys = state.members.filter((other) => other !== candidate && canFollow(other));
     return confirmsWith(input, candidate, futureStandbys.filter(isUp), standbys.length - 1);
   };
-  const byHandicap = (a: Member, b: Member) => handicapOf(input, a) - handicapOf(input, b);
+  const byHandicap = (a: Member, b: Member) => compareHandicaps(handicapOf(input, a), handicapOf(input, b));
   return standbys
-    .filter((member) => isElectable(member) && ownHandicapOf(input, member) === 0)
+    .filter((member) => isElectable(member) && ownHandicapOf(input, member) === "fit")
     .sort((a, b) => compareLsn(received(b), received(a)) || byHandicap(a, b) || byPreference(state, a, b))
     .find((member) => isElected(member) && canCommit(member));
 }

@@ -135,7 +135,7 @@ export function isWinnerCertain(input: LeaderInput, { target }: Recruit, contend
     .filter((member) => isElectable(member) && member.id !== state.lastGranted?.holder)
     .sort((a, b) => Number(b.id === target) - Number(a.id === target) || byPreference(state, a, b));
   const [favorite] = positionsOf(input, favorites.slice(0, 1));
-  return favorite !== undefined && handicapOf(input, favorite.member) === 0 && hasAllWal(input, favorite);
+  return favorite !== undefined && handicapOf(input, favorite.member) === "fit" && hasAllWal(input, favorite);
 }
 
 /**

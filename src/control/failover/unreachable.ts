@@ -91,7 +91,7 @@ export function replacementOfUnreachable(input: LeaderInput): Member | undefined
     return notAhead.length >= neededPositions(durability);
   };
   return standbys
-    .filter((member) => isElectable(member) && reached.includes(member.id) && ownHandicapOf(input, member) === 0)
+    .filter((member) => isElectable(member) && reached.includes(member.id) && ownHandicapOf(input, member) === "fit")
     .sort((a, b) => compareLsn(received(b), received(a)) || byPreference(state, a, b))
     .find(keepsCommits);
 }

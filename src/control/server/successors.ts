@@ -4,6 +4,7 @@
  * replication for ever.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
+import { compareHandicaps, type Handicap } from "../failover/handicap.js";
 import type { KnownSwitch } from "../failover/lineage/switches.js";
 import type { Gossip } from "../peers/gossip.js";
 import type { ControlState } from "../state/control-state.js";
@@ -50,7 +51,7 @@ export interface SuccessorInput {
   readonly reported: (id: NodeId) => Gossip | undefined;
   readonly isCascaded: (id: NodeId) => boolean;
   /** An election prefers a member with a smaller handicap, unless logical replication has relied on the other. */
-  readonly handicapOf: (member: Member) => number;
+  readonly handicapOf: (member: Member) => Handicap;
 }
 
 export const maxSuccessors = 32;
@@ -107,8 +108,8 @@ export function successorsOf(input: SuccessorInput, pursuits: ReadonlyMap<NodeId
     .map(([id]) => id);
   const electable = otherDataVoters(input).filter(isElectable);
   const current = electable.filter(({ id }) => pursuits.get(id)?.isLate === false);
-  const tolerated = Math.min(...current.map(input.handicapOf));
-  const candidates = electable.filter((member) => input.handicapOf(member) <= tolerated);
+  const tolerated = current.map(input.handicapOf).sort(compareHandicaps)[0] ?? "unfit";
+  const candidates = electable.filter((member) => compareHandicaps(input.handicapOf(member), tolerated) <= 0);
   const members = keepingUp.filter((id) => candidates.some((member) => member.id === id)).slice(0, maxSuccessors);
   const quorum = electionQuorum(input, candidates.length);
   // The primary learns a cascaded standby's position only every few seconds, and its upstream has all that it has.

@@ -7,6 +7,7 @@ import { isElectable } from "../state/queries.js";
 import type { UpstreamFailover } from "../state/standby.js";
 import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
+import { byOrder } from "../values/order.js";
 import type { Token } from "../values/token.js";
 import { tokensEqual } from "../values/token.js";
 import { whyReplaced } from "./consent.js";
@@ -92,10 +93,12 @@ export function chooseSource(state: ControlState, servers: readonly RemoteServer
   // A demotion ends its timeline, so a server that is past it has an abandoned timeline with the same number.
   const isPastOffer = (server: RemoteServer) =>
     offersTo(state, [server]).some((offer) => comparePoints(server.history, offer) > 0);
-  const rank = (server: RemoteServer) => (server.isWritable ? 0 : isPastOffer(server) ? 2 : 1);
+  const standingOf = (server: RemoteServer) =>
+    server.isWritable ? "writable" : isPastOffer(server) ? "abandoned" : "read-only";
+  const byStanding = byOrder("writable", "read-only", "abandoned");
   return servers
     .filter((server) => whyNoSource(state, server) === null)
-    .sort((a, b) => rank(a) - rank(b) || comparePoints(b.history, a.history))[0];
+    .sort((a, b) => byStanding(standingOf(a), standingOf(b)) || comparePoints(b.history, a.history))[0];
 }
 
 /**

@@ -80,6 +80,7 @@ export class ReceivedTimelines {
     const before = this.#archiveLsn;
     this.#archiveLsn = seen.inRecovery === true && seen.readsArchive ? seen.replayLsn : null;
     // A standby leader that was promoted by hand is given the archive again, but gets no WAL from it.
+    // So require replay to advance.
     const isRestoring = before !== null && this.#archiveLsn !== null && this.#archiveLsn !== before;
     const following = `${seen.primarySlotName} ${seen.timeline}`;
     if (following === this.#chosenFor || !(isRestoring || seen.receiver?.status === "streaming")) return;

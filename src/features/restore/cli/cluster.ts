@@ -11,6 +11,7 @@ import { isAgentAlive } from "../../../control/api/outlook.js";
 import { describeError } from "../../../control/errors.js";
 import { exclusionOf } from "../../../control/operations/conflict.js";
 import { compareLsn } from "../../../control/values/lsn.js";
+import { byOrder } from "../../../control/values/order.js";
 import type { MemberView, NodeView } from "../../../control/view/node-view.js";
 import { healthyPrimary, whyNotPromoted } from "../../../control/view/progress.js";
 import { archiveNow } from "../../backups/cli/archive-present.js";
@@ -121,10 +122,12 @@ function chooseNode(view: NodeView, wanted: string | undefined): MemberView {
     if (named !== undefined && why === null) return named;
     throw new CliError("not-electable", `cannot restore on node "${wanted}": ${why}`, "Name another node.");
   }
-  const rank = ({ name, state }: MemberView) => (state === "rejoining" ? 2 : Number(name !== view.primary));
+  const standingOf = ({ name, state }: MemberView) =>
+    state === "rejoining" ? state : name === view.primary ? "primary" : "standby";
+  const byStanding = byOrder("primary", "standby", "rejoining");
   const [best] = view.members
     .filter((member) => whyNot(member) === null)
-    .sort((a, b) => rank(a) - rank(b) || b.tags.failoverPriority - a.tags.failoverPriority);
+    .sort((a, b) => byStanding(standingOf(a), standingOf(b)) || b.tags.failoverPriority - a.tags.failoverPriority);
   if (best !== undefined) return best;
   throw new CliError("no-candidate", "no reachable node may become the primary", "See pg_replica list.");
 }

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Handicap } from "../../../../src/control/failover/handicap.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import {
   checkStreams,
@@ -33,7 +34,7 @@ function primaryOf(nodes: number, members: Record<number, Partial<Member>> = {},
         : gossip(id, { token: cluster.first, receiveLsn: lsnAt(seconds), ...change });
     },
     isCascaded: (id) => cascaded.includes(id),
-    handicapOf: () => 0,
+    handicapOf: (): Handicap => "fit",
   });
   return {
     lsnAgo: (ago: number) => lsnAt(seconds - ago),
@@ -146,7 +147,7 @@ function inputOf({ state }: ReturnType<typeof steadyCluster>, voters: number[]):
     flushLsn: "0/200",
     reported,
     isCascaded: () => false,
-    handicapOf: () => 0,
+    handicapOf: (): Handicap => "fit",
   };
 }
 
@@ -156,15 +157,15 @@ test("a learner does not count, because no election reads its position", () => {
 });
 
 test("a standby with a handicap counts only if no standby without one keeps up", () => {
-  const successors = (handicaps: Record<number, number>, late?: number) => {
-    const input = { ...inputOf(steadyCluster(), [1, 2, 3]), handicapOf: ({ id }: Member) => handicaps[id] ?? 0 };
+  const successors = (handicaps: Record<number, Handicap>, late?: number) => {
+    const input = { ...inputOf(steadyCluster(), [1, 2, 3]), handicapOf: ({ id }: Member) => handicaps[id] ?? "fit" };
     const pursuits = [...pursue(input, new Map())].map(([id, one]) => [id, { ...one, isLate: id === late }] as const);
     return successorsOf(input, new Map(pursuits));
   };
-  assert.deepEqual(successors({ 2: 1 }), waitsFor([3], 1));
-  assert.deepEqual(successors({ 2: 1, 3: 2 }), waitsFor([2], 1));
-  assert.deepEqual(successors({ 2: 2, 3: 2 }), waitsFor([2, 3], 1));
-  assert.deepEqual(successors({ 2: 1 }, 3), waitsFor([2, 3], 1));
+  assert.deepEqual(successors({ 2: "other-collation" }), waitsFor([3], 1));
+  assert.deepEqual(successors({ 2: "other-collation", 3: "unfit" }), waitsFor([2], 1));
+  assert.deepEqual(successors({ 2: "unfit", 3: "unfit" }), waitsFor([2, 3], 1));
+  assert.deepEqual(successors({ 2: "other-collation" }, 3), waitsFor([2, 3], 1));
 });
 
 test("doctor does not warn about lagging standbys while the quorum guarantee is in force", () => {
