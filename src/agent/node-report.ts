@@ -1,7 +1,6 @@
 /** What a node reports about itself: its view for users, and its gossip for peers. `view.ts` gives both their form. */
 
 import { electionFacts, type ViewWithFacts } from "../control/api/rehearsal.js";
-import { defaultFailoverDelayMs } from "../control/failover/silence.js";
 import { currentHolder } from "../control/state/queries.js";
 import type { Millis } from "../raft/types.js";
 import type { Transport } from "../transport/types.js";
@@ -119,7 +118,7 @@ export class NodeReport {
     const isPrimary = state().phase.kind === "steady" && currentHolder(state()) === selfId;
     const hasFailed = () =>
       serverStatus.serverGone || serverStatus.observation?.inRecovery === true || health.unfit() !== null;
-    return isPrimary && hasFailed() ? 0 : (config().failoverDelayMs ?? defaultFailoverDelayMs);
+    return isPrimary && hasFailed() ? 0 : config().failoverDelayMs;
   }
 
   #viewSources(): ViewSources {

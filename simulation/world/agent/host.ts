@@ -1,7 +1,7 @@
 /** A modelled server, together with the files and faults of its machine that outlive an agent process. */
 
 import type { VoteOnlyPurpose } from "../../../src/agent/runtime/mode.js";
-import type { AgentConfig } from "../../../src/control/config/agent-config.js";
+import { type AgentConfig, assumedSettings } from "../../../src/control/config/agent-config.js";
 import { noHooks } from "../../../src/control/config/hooks.js";
 import { unfitSource } from "../../../src/control/failover/lineage/lineage.js";
 import { exitTurnTimeoutMs } from "../../../src/control/membership/exit-turn.js";
@@ -182,6 +182,7 @@ export class AgentHost extends Server<HostCluster> {
       port: 1,
     }));
     this.config = {
+      ...assumedSettings,
       nodeId: name,
       kind,
       tags,

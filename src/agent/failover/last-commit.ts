@@ -5,7 +5,7 @@
  */
 
 import { describeError } from "../../control/errors.js";
-import { defaultCrashRecoveryTimeoutMs, unreplicatedFrom } from "../../control/failover/crash-wait.js";
+import { unreplicatedFrom } from "../../control/failover/crash-wait.js";
 import { lastAdvanceMs, replayStallMs } from "../../control/peers/advance.js";
 import type { Gossip, WalOffer } from "../../control/peers/gossip.js";
 import type { Lsn } from "../../control/values/lsn.js";
@@ -64,7 +64,7 @@ export class LastCommit {
   get waitMs(): number {
     const { config, loop, leaseMs } = this.#options;
     const hasFailed = this.#unwritableSinceMs !== null && loop.activeMs - this.#unwritableSinceMs > leaseMs();
-    return hasFailed ? 0 : (config().crashRecoveryTimeoutMs ?? defaultCrashRecoveryTimeoutMs);
+    return hasFailed ? 0 : config().crashRecoveryTimeoutMs;
   }
 
   /** True while an election may be waiting for this node's server. */

@@ -4,10 +4,8 @@
  */
 
 import { describeError } from "../../control/errors.js";
-import { defaultFailoverDelayMs } from "../../control/failover/silence.js";
 import { feedsNoStandby, isUnreachable } from "../../control/failover/unreachable.js";
 import type { Gossip, ServerState } from "../../control/peers/gossip.js";
-import { defaultUnresponsiveTimeoutMs } from "../../control/server/health.js";
 import type { Member } from "../../control/state/member.js";
 import { currentHolder, memberById } from "../../control/state/queries.js";
 import { type Finding, warning } from "../../control/values/findings.js";
@@ -219,11 +217,11 @@ export class Reachability {
    */
   get #patienceMs(): Millis {
     const { state, config } = this.#options;
-    return Math.max(retryMs, state().leaseMs + (config().failoverDelayMs ?? defaultFailoverDelayMs) - this.#timeoutMs);
+    return Math.max(retryMs, state().leaseMs + config().failoverDelayMs - this.#timeoutMs);
   }
 
   get #timeoutMs(): Millis {
-    return this.#options.config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs;
+    return this.#options.config().unresponsiveTimeoutMs;
   }
 
   #stallKey(): string | null {

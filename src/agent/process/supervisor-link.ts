@@ -6,7 +6,7 @@
 import { Socket } from "node:net";
 import { StringDecoder } from "node:string_decoder";
 import * as v from "valibot";
-import type { AgentConfig } from "../../control/config/agent-config.js";
+import { type AgentConfig, assumedSettings } from "../../control/config/agent-config.js";
 import { mapHooks } from "../../control/config/hooks.js";
 import type { LogicalStreams, Successors } from "../../control/server/successors.js";
 import { effectiveTags } from "../../control/state/queries.js";
@@ -47,17 +47,16 @@ export const configSchema = v.object({
   synchronous: v.picklist(["async", "quorum"]),
   failoverTimeoutMs: v.number(),
   advertiseDsn: v.string(),
-  // A server that was not restarted since the upgrade does not send the optional fields.
-  replicationUser: v.exactOptional(v.string()),
-  connectionWaitMs: v.exactOptional(v.number()),
-  takesSuccessors: v.exactOptional(v.boolean()),
-  drainTimeoutMs: v.exactOptional(v.number()),
+  replicationUser: v.optional(v.string(), assumedSettings.replicationUser),
+  connectionWaitMs: v.optional(v.number(), assumedSettings.connectionWaitMs),
+  takesSuccessors: v.optional(v.boolean(), assumedSettings.takesSuccessors),
+  drainTimeoutMs: v.optional(v.number(), assumedSettings.drainTimeoutMs),
   prePromoteTimeoutMs: v.exactOptional(v.number()),
-  unresponsiveTimeoutMs: v.exactOptional(v.number()),
-  failoverDelayMs: v.exactOptional(v.number()),
-  leaseWaitMs: v.exactOptional(v.number()),
-  restartAfterUpdate: v.exactOptional(v.picklist(["auto", "on", "off"])),
-  crashRecoveryTimeoutMs: v.exactOptional(v.number()),
+  unresponsiveTimeoutMs: v.optional(v.number(), assumedSettings.unresponsiveTimeoutMs),
+  failoverDelayMs: v.optional(v.number(), assumedSettings.failoverDelayMs),
+  leaseWaitMs: v.optional(v.number(), assumedSettings.leaseWaitMs),
+  restartAfterUpdate: v.optional(v.picklist(["auto", "on", "off"]), assumedSettings.restartAfterUpdate),
+  crashRecoveryTimeoutMs: v.optional(v.number(), assumedSettings.crashRecoveryTimeoutMs),
   stateDir: v.string(),
   tags: v.pipe(v.looseObject({}), v.transform(knownTags), checkedBy(checkTags), v.transform(effectiveTags)),
   secretFile: v.string(),
@@ -72,7 +71,7 @@ export const configSchema = v.object({
   httpProtectReads: v.boolean(),
   logLevel: v.picklist(["debug", "info", "warning", "error"]),
   maximumLagOnFailover: v.number(),
-  hasDefaultLagSize: v.exactOptional(v.boolean()),
+  hasDefaultLagSize: v.optional(v.boolean(), assumedSettings.hasDefaultLagSize),
   maximumLagTimeMs: v.exactOptional(v.number()),
   walSpaceReserve: v.number(),
   ...mapHooks(() => v.optional(v.string(), "")),

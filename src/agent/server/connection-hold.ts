@@ -56,8 +56,7 @@ export class ConnectionHold {
   }
 
   #hold(token: Token | null): void {
-    // An older library, which lacks the setting, cannot hold connections.
-    if (!this.#options.config().connectionWaitMs || tokensEqual(token, this.#heldUnder)) return;
+    if (this.#options.config().connectionWaitMs === 0 || tokensEqual(token, this.#heldUnder)) return;
     this.#heldUnder = token;
     this.#isHolding = true;
     this.#options.link.holdConnections();

@@ -8,7 +8,6 @@ import { fillBytesPerSecond, reserveOf, type WalSample, type WalSpace } from "..
 import {
   type CheckpointAge,
   decideHealth,
-  defaultUnresponsiveTimeoutMs,
   type Health,
   mustAskForCheckpoint,
   successorsOf,
@@ -135,7 +134,7 @@ export class HealthMonitor {
     });
   }
 
-  readonly #unresponsiveTimeoutMs = () => this.#options.config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs;
+  readonly #unresponsiveTimeoutMs = () => this.#options.config().unresponsiveTimeoutMs;
 
   /** Call five times per lease. */
   probe(): void {

@@ -1,7 +1,6 @@
 /** Reports a primary that stays unresponsive past its timeout, which happens when no other node may replace it. */
 
 import type { AgentConfig } from "../../control/config/agent-config.js";
-import { defaultUnresponsiveTimeoutMs } from "../../control/server/health.js";
 import type { Finding } from "../../control/values/findings.js";
 
 export interface LastingHangOptions {
@@ -27,7 +26,7 @@ export class LastingHang {
     const { health, loop, config } = this.#options;
     const why = health.unresponsive();
     this.#sinceMs = why === null ? null : (this.#sinceMs ?? loop.activeMs);
-    const limitMs = Math.max(shortestMs, config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs);
+    const limitMs = Math.max(shortestMs, config().unresponsiveTimeoutMs);
     if (this.#sinceMs === null || loop.activeMs - this.#sinceMs <= limitMs) return [];
     const problem = `the primary is unresponsive and has not been replaced: ${why}`;
     const fix = 'Check its storage and processes. To replace it regardless, run "pg_replica failover".';

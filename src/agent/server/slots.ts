@@ -147,7 +147,7 @@ export class SlotKeeper {
     const seen = serverStatus.observation;
     if (!this.#isChosen(token) || this.#predecessor(token) === undefined || hasSet(durability)) return false;
     if (!tokensEqual(seen?.markerToken ?? null, this.#lastToken) || seen?.standbys.length !== 0) return false;
-    return members.every(({ tags }) => tags.replicatefrom === undefined) && Boolean(config().connectionWaitMs);
+    return members.every(({ tags }) => tags.replicatefrom === undefined) && config().connectionWaitMs > 0;
   }
 
   /** `MemberSlots.predecessor`. */

@@ -5,7 +5,6 @@
 
 import { describeError } from "../../control/errors.js";
 import type { Gossip } from "../../control/peers/gossip.js";
-import { defaultUnresponsiveTimeoutMs } from "../../control/server/health.js";
 import {
   completeMembers,
   disqualifying,
@@ -162,7 +161,7 @@ export class VolumeMonitor {
   get findings(): Finding[] {
     const { selfName, loop, config } = this.#options;
     const lost = disqualifying(this.#input());
-    const timeoutMs = config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs;
+    const timeoutMs = config().unresponsiveTimeoutMs;
     const isHung = this.#lookingSinceMs !== null && loop.activeMs - this.#lookingSinceMs > Math.max(timeoutMs, 5000);
     return [
       ...this.#records

@@ -153,8 +153,7 @@ export class UpdateMonitor {
 
   /** Returns advice for the operator, or null if the node may restart by itself. */
   #whyHeld(update: Update, view: NodeView, down: readonly MemberView[]): string | null {
-    // A library before 0.6.0 lacks the setting, so nobody could turn the restart off.
-    const { restartAfterUpdate = "off", nodeId } = this.#options.config();
+    const { restartAfterUpdate, nodeId } = this.#options.config();
     const isEnabled = restartAfterUpdate === "auto" ? update.isRestartSuppressed : restartAfterUpdate === "on";
     // No package of a library or an extension restarts the server, and a new release of pg_replica has upgrade notes to read first.
     if (!isEnabled || !update.programs.includes("PostgreSQL")) return manualRestart(view, down);

@@ -8,21 +8,26 @@ import type { MemberView, NodeView } from "../view/node-view.js";
 /** For gossip before 0.8.0. */
 export function completeGossip(gossip: Gossip): Gossip {
   const { facts, readiness } = gossip;
-  return facts === undefined && readiness !== undefined ? { ...gossip, facts: factsOf(readiness.findings) } : gossip;
+  return withCommitsWait(facts === undefined && readiness ? { ...gossip, facts: factsOf(readiness.findings) } : gossip);
 }
 
 /** For a view before 0.8.0. */
 export function completeView(view: NodeView): NodeView {
-  const complete = (member: MemberView) => (member.findings ? { facts: factsOf(member.findings), ...member } : member);
-  return { ...view, members: view.members.map(complete), history: view.history.map(withFact) };
+  return withCommitsWait({ ...view, members: view.members.map(completeMember), history: view.history.map(withFact) });
 }
 
-/** For a view without `commitsWait`, up to 0.6.0. */
-export function saysCommitsWait(waitingFor: string | null): boolean {
-  return waitingFor?.startsWith("commits wait") === true;
+function completeMember(member: MemberView): MemberView {
+  const { findings, connectionFailure: failure } = member;
+  return {
+    ...(findings && { facts: factsOf(findings) }),
+    // Absent before 0.7.0.
+    ...(failure !== undefined && { credentialsDiffer: /certificate|secret|unknown ca/.test(failure) }),
+    ...member,
+  };
 }
 
-/** For a view without `credentialsDiffer`, up to 0.6.0. */
-export function saysCredentialsDiffer(connectionFailure: string | undefined): boolean {
-  return /certificate|secret|unknown ca/.test(connectionFailure ?? "");
+/** Before 0.7.0, only the leader's words say so. */
+function withCommitsWait<T extends Gossip | NodeView>(status: T): T {
+  const isUnsaid = status.commitsWait === undefined && status.waitingFor?.startsWith("commits wait");
+  return isUnsaid ? { ...status, commitsWait: true } : status;
 }

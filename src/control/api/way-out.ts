@@ -4,7 +4,6 @@ import { inOtherSites } from "../state/policy.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
 import { hasVote, healthyPrimary, leadingMember, whyNotPromoted } from "../view/progress.js";
 import { lockoutHint } from "./exclusion.js";
-import { saysCommitsWait } from "./older-releases.js";
 import { isAgentAlive } from "./outlook.js";
 
 /** The states in which a cluster accepts no writes. `simulation/scenarios/advice.ts` follows the advice for each. */
@@ -74,7 +73,7 @@ function withoutPrimary(view: NodeView): string {
 
 /** Returns null unless the primary is open, and its commits wait for standbys. */
 export function wayOutOfCommitWait(view: NodeView): string | null {
-  const { waitingFor, commitsWait = saysCommitsWait(waitingFor), policies } = view;
+  const { commitsWait, policies } = view;
   if (!commitsWait) return null;
   const quorum = policies?.quorum ?? {};
   const binding = bindingRules(view);

@@ -19,27 +19,20 @@ export interface AgentConfig extends HookCommands {
   readonly bootstrap: boolean;
   readonly synchronous: "async" | "quorum";
   readonly failoverTimeoutMs: Millis;
-  /** `pg_replica.failover_delay`; undefined on a witness, and if the server still runs a library before 0.6.0. */
-  readonly failoverDelayMs?: Millis;
-  /** `pg_replica.lease_wait`; likewise. */
-  readonly leaseWaitMs?: Millis;
-  /** `pg_replica.restart_after_update`; likewise. */
-  readonly restartAfterUpdate?: "auto" | "on" | "off";
+  readonly failoverDelayMs: Millis;
+  readonly leaseWaitMs: Millis;
+  readonly restartAfterUpdate: "auto" | "on" | "off";
   readonly advertiseDsn: string;
-  /** The role that other nodes use on this server. If absent or empty, they use the user of `advertiseDsn`. */
-  readonly replicationUser?: string;
-  /** `pg_replica.connection_wait`; absent if the server does not have that setting. */
-  readonly connectionWaitMs?: Millis;
-  /** True if the library understands the `successors` message, as it does from 0.4.0 on. */
-  readonly takesSuccessors?: boolean;
-  /** `pg_replica.pre_promote_timeout`; undefined if the server still runs the 0.1.0 library. */
+  /** The role that other nodes use on this server. If empty, they use the user of `advertiseDsn`. */
+  readonly replicationUser: string;
+  readonly connectionWaitMs: Millis;
+  /** True if the library understands the `successors` message. */
+  readonly takesSuccessors: boolean;
+  /** Absent on a witness, and with the 0.1.0 library, which cannot allow a repair. */
   readonly prePromoteTimeoutMs?: Millis;
-  /** `pg_replica.drain_timeout`; likewise. */
-  readonly drainTimeoutMs?: Millis;
-  /** `pg_replica.unresponsive_timeout`; undefined if the server still runs the 0.1.0 library. */
-  readonly unresponsiveTimeoutMs?: Millis;
-  /** `pg_replica.crash_recovery_timeout`; undefined if the server still runs a library before 0.4.0. */
-  readonly crashRecoveryTimeoutMs?: Millis;
+  readonly drainTimeoutMs: Millis;
+  readonly unresponsiveTimeoutMs: Millis;
+  readonly crashRecoveryTimeoutMs: Millis;
   readonly stateDir: string;
   readonly tags: Tags;
   readonly secretFile: string;
@@ -48,7 +41,7 @@ export interface AgentConfig extends HookCommands {
   readonly tlsCaFile: string;
   /** If empty, HTTP is read-only for clients without certificates. */
   readonly httpTokenFile: string;
-  /** `pg_replica.http_config_token_file`; undefined on a witness and with the 0.1.0 library. */
+  /** Absent on a witness, and with the 0.1.0 library, which does not check for a superuser. */
   readonly httpConfigTokenFile?: string;
   /** If empty, HTTP does not use TLS. */
   readonly httpTlsCertFile: string;
@@ -60,8 +53,8 @@ export interface AgentConfig extends HookCommands {
   readonly logLevel: "debug" | "info" | "warning" | "error";
   /** In bytes, or -1 for no limit. Use `lagLimits`, which tells whether it applies. */
   readonly maximumLagOnFailover: number;
-  /** True if nobody has set `maximumLagOnFailover`; undefined if the server still runs a library before 0.5.0. */
-  readonly hasDefaultLagSize?: boolean;
+  /** True if nobody has set `maximumLagOnFailover`. */
+  readonly hasDefaultLagSize: boolean;
   /** `pg_replica.maximum_lag_time_on_failover`; absent unless it is set. */
   readonly maximumLagTimeMs?: Millis;
   /** Bytes to keep free on the WAL volume; 0 disables the check. */
@@ -83,3 +76,23 @@ export interface AgentConfig extends HookCommands {
   /** Lets the marker session bypass the fence. It must never be logged. */
   readonly markerKey: string;
 }
+
+/** What applies on a witness, and while a server that has not restarted since an upgrade runs a library without the setting. */
+export const assumedSettings = {
+  replicationUser: "",
+  connectionWaitMs: 0,
+  // Sent from 0.3.0 on
+  drainTimeoutMs: -1,
+  unresponsiveTimeoutMs: 15_000,
+  // Sent from 0.4.0 on
+  takesSuccessors: false,
+  crashRecoveryTimeoutMs: 30_000,
+  // Sent from 0.5.0 on
+  hasDefaultLagSize: false,
+  // Sent from 0.6.0 on
+  /** With the default lease, a pause or network outage of 5 s causes no failover, even counting the time to reconnect. */
+  failoverDelayMs: 4000,
+  leaseWaitMs: 0,
+  /** Without the setting, nobody could turn the restart off. */
+  restartAfterUpdate: "off",
+} as const satisfies Partial<AgentConfig>;

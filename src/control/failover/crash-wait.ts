@@ -21,9 +21,6 @@ import { holderWaitMs } from "./lease.js";
 import { type Candidate, isRejoining, positionOf, type Recruit } from "./positions.js";
 import { walOfferOf, whyReplayIsAwaited, whyWalHandoverIsAwaited } from "./wal-handover.js";
 
-/** Applies while the server runs a library that lacks `pg_replica.crash_recovery_timeout`. */
-export const defaultCrashRecoveryTimeoutMs: Millis = 30_000;
-
 export type CrashVerdict =
   | { readonly waits: true; readonly why: string }
   /** `remark` is empty, or tells history why commits on a running host were given up. */
@@ -123,7 +120,7 @@ const shortestUsefulTimeoutMs = 5000;
 export function checkCrashWait(
   state: ControlState,
   selfId: NodeId,
-  timeoutMs: Millis | undefined,
+  timeoutMs: Millis,
   isAuthenticated = true,
 ): Finding[] {
   if (state.durability.mode === "quorum" || !isElectable(memberById(state, selfId))) return [];
@@ -132,7 +129,7 @@ export function checkCrashWait(
       "the nodes do not authenticate each other, so this one cannot hand its last WAL to a standby after a crash";
     return [warning("crash", "pg_replica.secret_file", problem, "Give all nodes a shared secret or certificates.")];
   }
-  if (timeoutMs === undefined || timeoutMs === 0 || timeoutMs >= shortestUsefulTimeoutMs) return [];
+  if (timeoutMs === 0 || timeoutMs >= shortestUsefulTimeoutMs) return [];
   const problem = `${timeoutMs} ms is too short for crash recovery, so a crash of this server as the primary can lose commits`;
   const fix = "Raise pg_replica.crash_recovery_timeout. A number without a unit is in milliseconds.";
   return [warning("crash", "pg_replica.crash_recovery_timeout", problem, fix)];

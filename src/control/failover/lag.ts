@@ -32,7 +32,7 @@ export function lagLimits(
   state: Pick<ControlState, "limitsLagByTime">,
 ): Required<LagLimits> {
   const { maximumLagOnFailover, hasDefaultLagSize, maximumLagTimeMs } = config;
-  const isByTime = hasDefaultLagSize === true && (maximumLagTimeMs !== undefined || state.limitsLagByTime === true);
+  const isByTime = hasDefaultLagSize && (maximumLagTimeMs !== undefined || state.limitsLagByTime === true);
   return isByTime
     ? { maximumLagOnFailover: -1, maximumLagTimeMs: maximumLagTimeMs ?? defaultLagTimeMs }
     : { maximumLagOnFailover, maximumLagTimeMs: maximumLagTimeMs ?? -1 };

@@ -12,14 +12,11 @@ import type { HeardGossip } from "../peers/heard.js";
 import type { ControlState } from "../state/control-state.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
 
-/** With the default lease, a pause or network outage of 5 s causes no failover, even counting the time to reconnect. */
-export const defaultFailoverDelayMs: Millis = 4000;
-
 /**
  * Uses the setting that the primary has gossiped, because the leader may be a witness, which has no PostgreSQL
  * settings. Falls back to this node's own, `ownMs`.
  */
-export function failoverDelayOf(state: ControlState, gossip: HeardGossip, ownMs = defaultFailoverDelayMs): Millis {
+export function failoverDelayOf(state: ControlState, gossip: HeardGossip, ownMs: Millis): Millis {
   return gossip.get(state.lastGranted?.holder ?? 0)?.gossip.failoverDelayMs ?? ownMs;
 }
 

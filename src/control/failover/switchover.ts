@@ -26,12 +26,8 @@ const maxCheckpoints = 5;
 const shortRoundMs = 150;
 
 /** Without a pooler, draining is opt-in: scripts rely on a switchover ending long transactions. */
-export function drainTimeoutMs(
-  request: DrainOptions | undefined,
-  settingMs: Millis | undefined,
-  hasPoolers: boolean,
-): Millis {
-  const timeoutMs = request?.timeoutMs ?? settingMs ?? -1;
+export function drainTimeoutMs(request: DrainOptions | undefined, settingMs: Millis, hasPoolers: boolean): Millis {
+  const timeoutMs = request?.timeoutMs ?? settingMs;
   if (timeoutMs >= 0) return timeoutMs;
   return hasPoolers ? pooledDrainTimeoutMs : 0;
 }

@@ -41,7 +41,7 @@ export interface PromotionWait {
   readonly token: Token;
   /** The cause and, if an operator has to act, the remedy. */
   readonly reason: string;
-  /** Set while PostgreSQL works on the promotion, so that the wait will end by itself. Absent before 0.8.0. */
+  /** Set while PostgreSQL works on the promotion, so that the wait will end by itself. */
   readonly isAdvancing?: boolean;
 }
 
@@ -90,20 +90,20 @@ export interface Gossip {
   readonly upstreamLsn?: Lsn;
   /** Present if the upstream has not confirmed that position at the last attempt. */
   readonly upstreamLost?: true;
-  /** Present while this standby's restore_command is in effect. Absent before 0.4.0. */
+  /** Present while this standby's restore_command is in effect. */
   readonly readsArchive?: true;
   /** In a standby cluster: this node's WAL conflicts with the standby leader's. */
   readonly diverged?: true;
   readonly pendingRestart: boolean;
   /** The names of the settings that need a restart. */
   readonly pendingSettings?: readonly string[];
-  /** The programs that were updated since this node started. Absent if there are none, and before 0.6.0. */
+  /** The programs that were updated since this node started. Absent if there are none. */
   readonly replacedPrograms?: readonly string[];
-  /** The running release of PostgreSQL, such as "15.18". Absent without a server, and before 0.6.0. */
+  /** The running release of PostgreSQL, such as "15.18". Absent without a server. */
   readonly serverVersion?: string;
   /** True if replay is paused until a restart, because the primary has a higher max_connections or similar limit. */
   readonly mustRestart?: boolean;
-  /** Present while this standby awaits its turn for an automatic re-clone. Absent before 0.7.0. */
+  /** Present while this standby awaits its turn for an automatic re-clone. */
   readonly wantsCopy?: true;
   /** True once the server, or a witness, has been told to stop, and while a vote-only agent awaits its turn to exit. */
   readonly stopping?: boolean;
@@ -125,9 +125,9 @@ export interface Gossip {
   readonly lastCommit?: { readonly token: Token; readonly lsn: Lsn };
   /** From the last primary: it has acknowledged commits under this token without flushing them. Absent before 0.7.0. */
   readonly unflushedUnder?: Token;
-  /** Sent with `lastCommit` if the peers are authenticated. Absent before 0.5.0. */
+  /** Sent with `lastCommit` if the peers are authenticated. */
   readonly walOffer?: WalOffer;
-  /** From a standby: how far it has written the offered WAL. Absent before 0.6.0. */
+  /** From a standby: how far it has written the offered WAL. */
   readonly handedLsn?: Lsn;
   /** From the last primary: the standbys that alone may have a change that it has streamed. Absent if unknown. */
   readonly reliedOn?: readonly NodeId[];
@@ -138,9 +138,9 @@ export interface Gossip {
   readonly synchronous?: Durability["mode"];
   /** The Raft leader's description of what the cluster is waiting for, or an empty string. */
   readonly waitingFor?: string;
-  /** Sent with a `waitingFor`: true if an open primary's commits wait for standbys. Absent before 0.7.0. */
+  /** Sent with a `waitingFor`: true if an open primary's commits wait for standbys. */
   readonly commitsWait?: boolean;
-  /** Sent by a lease holder that is running `pre_promote`, ending recovery slowly or in need of a repair. Version 0.1.0 ignores it. */
+  /** Sent by a lease holder that is running `pre_promote`, ending recovery slowly or in need of a repair. */
   readonly promotionWait?: PromotionWait;
   readonly switchover?: SwitchoverProgress;
   /** `Generation.token`, as applied on this node. */
@@ -176,9 +176,9 @@ export interface Gossip {
    * whose servers it has connected to since.
    */
   readonly stalled?: { readonly token: Token; readonly reaches: readonly NodeId[] };
-  /** From a primary whose WAL reaches no standby, while its own address is in doubt. Absent before 0.7.0. */
+  /** From a primary whose WAL reaches no standby, while its own address is in doubt. */
   readonly doubtsAddress?: true;
-  /** From a primary that nobody can connect to: the members whose servers it connects to. Absent before 0.7.0. */
+  /** From a primary that nobody can connect to: the members whose servers it connects to. */
   readonly unreachable?: { readonly token: Token; readonly reaches: readonly NodeId[] };
   /** The progress of a rewind or copy; absent if there is none or it is unknown. */
   readonly rejoinPercent?: number;

@@ -66,9 +66,6 @@ export type Health =
   /** The server is about to fail and requests a switchover. */
   | { readonly kind: "leave"; readonly why: string; readonly target: NodeId };
 
-/** Applies while the server runs a library that lacks `pg_replica.unresponsive_timeout`. */
-export const defaultUnresponsiveTimeoutMs: Millis = 15_000;
-
 /** A spread checkpoint completes up to two intervals after the previous one. */
 const overdueAfterIntervals = 3;
 

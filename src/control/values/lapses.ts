@@ -33,11 +33,13 @@ export function checkAgentBlocks(worstBlockMs: number, leaseMs: number): Finding
 }
 
 /** A wait of zero is a deliberate choice. */
-export function checkLeaseWait(settings: {
-  readonly leaseWaitMs?: number;
-  readonly failoverDelayMs?: number;
+export function checkLeaseWait({
+  leaseWaitMs,
+  failoverDelayMs,
+}: {
+  leaseWaitMs: number;
+  failoverDelayMs: number;
 }): Finding[] {
-  const { leaseWaitMs = 0, failoverDelayMs = 0 } = settings;
   if (leaseWaitMs === 0 || leaseWaitMs >= failoverDelayMs) return [];
   const problem = `pg_replica.lease_wait (${leaseWaitMs} ms) is shorter than pg_replica.failover_delay (${failoverDelayMs} ms), so clients can get errors during a disturbance that causes no failover`;
   return [warning("lapses", "pg_replica.lease_wait", problem, "Raise pg_replica.lease_wait to at least the delay.")];

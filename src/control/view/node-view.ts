@@ -189,7 +189,7 @@ export interface MemberView {
   readonly unheard?: readonly NodeId[];
   /** Why the responding node's last connection to this unreachable member's agent failed. */
   readonly connectionFailure?: string;
-  /** Present with `connectionFailure`: true if it points to another secret or certificate. Absent before 0.7.0. */
+  /** Present with `connectionFailure`: true if it points to another secret or certificate. */
   readonly credentialsDiffer?: boolean;
   readonly pendingRestart: boolean;
   /** The names of the settings that need a restart; empty if not reported. */

@@ -166,7 +166,7 @@ async function prepareGrant(context: CommandContext, config: AgentConfig, applic
   const peers = [...new Map(others.map(({ name, address }) => [name, { name, address }])).values()];
   return {
     cluster: {
-      replicationUser: config.replicationUser ?? "",
+      replicationUser: config.replicationUser,
       issuesCertificates: canIssue,
       peers,
       ...localLogin(config),

@@ -95,9 +95,7 @@ async function checkAgent(node: SecuredNode): Promise<void> {
 
 /** Returns the settings that stay the operator's. */
 async function checkServer(node: SecuredNode): Promise<string[]> {
-  const { server, replicationUser } = node.config;
-  if (replicationUser === undefined)
-    throw refusal(node, "its server has not loaded the current library", "Restart it.");
+  const { server } = node.config;
   const { settings, dsn, keeps, hbaFile } = await readServer(node);
   const readOnly = [server.configFile, hbaFile].map(dirname).find((directory) => !isWritable(directory));
   if (readOnly !== undefined)

@@ -33,6 +33,26 @@ test("a vote-only agent gets the node's configuration with the paths of secrets 
   );
 });
 
+test("settings that 0.1.0 lacks are completed, except those by which its library is recognized", async (t) => {
+  const stateDir = await temporaryDir(t);
+  const completed = {
+    preSwitchover: "",
+    drainTimeoutMs: -1,
+    unresponsiveTimeoutMs: 15_000,
+    takesSuccessors: false,
+    crashRecoveryTimeoutMs: 30_000,
+    hasDefaultLagSize: false,
+    failoverDelayMs: 4000,
+    leaseWaitMs: 0,
+    restartAfterUpdate: "off",
+  };
+  const old = Object.fromEntries(Object.entries(configOf(stateDir)).filter(([name]) => !(name in completed)));
+  await writeFile(join(stateDir, "rejoin.agent"), JSON.stringify(old));
+  const config = await readVoteOnlyConfig(stateDir, "rejoin");
+  assert.deepEqual(config, { ...old, ...completed, standsInFor: "rejoin" });
+  assert.deepEqual([config.httpConfigTokenFile, config.prePromoteTimeoutMs], [undefined, undefined]);
+});
+
 test("a configuration that is missing or not understood is an error that names the file", async (t) => {
   const stateDir = await temporaryDir(t);
   await assert.rejects(readVoteOnlyConfig(stateDir, "rejoin"), {

@@ -152,7 +152,7 @@ test("whatever keeps clients from writing is an error, and leads the verdicts", 
       ["error"],
     );
   }
-  const waiting = report({}, { waitingFor: "commits wait for b" });
+  const waiting = report({}, { waitingFor: "commits wait for b", commitsWait: true });
   assert.deepEqual(waiting.titles, ["error cluster waiting"]);
   assert.equal(waiting.verdicts[0], "No node accepts writes: commits wait for b.");
 });

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { diagnose } from "../../../../src/control/api/diagnosis.js";
+import { completeView } from "../../../../src/control/api/older-releases.js";
 import type { MemberView, NodeView } from "../../../../src/control/view/node-view.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { beginSet, position, quorumCluster, settleSet } from "../fixtures.js";
@@ -16,7 +17,7 @@ const anyNode = /run "pg_replica failover --allow-data-loss"\.$/;
 /** What `doctor` advises for the check, or for the node of that name. */
 function fix(about: string, nodes: Changes, changes: Partial<NodeView> = {}): string {
   const members = ["a", "b", "c"].map((name, index) => fakeMember(index + 1, name, nodes[name]));
-  const findings = diagnose(primaryView({ members, ...changes }));
+  const findings = diagnose(completeView(primaryView({ members, ...changes })));
   return findings.find(({ check, node }) => check === about || node === about)?.fix ?? "no finding";
 }
 

@@ -201,7 +201,7 @@ test("the search for commits starts at the best replay position of a standby wit
 test("doctor warns of a crash_recovery_timeout that is too short to save anything", () => {
   const { state } = steadyCluster();
   assert.match(checkCrashWait(state, 1, 30)[0]?.problem ?? "", /30 ms is too short/);
-  for (const timeoutMs of [0, 30_000, undefined]) assert.deepEqual(checkCrashWait(state, 1, timeoutMs), []);
+  for (const timeoutMs of [0, 30_000]) assert.deepEqual(checkCrashWait(state, 1, timeoutMs), []);
   assert.deepEqual(checkCrashWait(quorumCluster().state, 1, 30), []);
 });
 

@@ -134,8 +134,8 @@ test("the limits that are set apply, and otherwise the default of the release th
   assert.deepEqual(limits(unset), ["1048576 -1", "-1 10000"]);
   assert.deepEqual(limits({ ...unset, hasDefaultLagSize: false }), ["1048576 -1", "1048576 -1"]);
   assert.deepEqual(limits({ ...unset, maximumLagTimeMs: 5 }), ["-1 5", "-1 5"]);
-  assert.deepEqual(limits({ maximumLagOnFailover: 7, maximumLagTimeMs: 5 }), ["7 5", "7 5"]);
-  assert.deepEqual(limits({ maximumLagOnFailover: -1 }), ["-1 -1", "-1 -1"]);
+  assert.deepEqual(limits({ hasDefaultLagSize: false, maximumLagOnFailover: 7, maximumLagTimeMs: 5 }), ["7 5", "7 5"]);
+  assert.deepEqual(limits({ hasDefaultLagSize: false, maximumLagOnFailover: -1 }), ["-1 -1", "-1 -1"]);
 });
 
 test("doctor warns of a size limit only if the primary has often committed that much in a second", () => {

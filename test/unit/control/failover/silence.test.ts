@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { defaultFailoverDelayMs, failoverDelayOf, SilenceClock } from "../../../../src/control/failover/silence.js";
+import { failoverDelayOf, SilenceClock } from "../../../../src/control/failover/silence.js";
 import { steadyCluster } from "../fixtures.js";
 import { heard } from "../leader-fixtures.js";
 
@@ -52,5 +52,4 @@ test("the failover delay is the primary's, or else the leader's own, or else the
   const { state } = steadyCluster();
   assert.equal(failoverDelayOf(state, heard({ 1: { failoverDelayMs: 0 }, 2: { failoverDelayMs: 9 } }), 7), 0);
   assert.equal(failoverDelayOf(state, heard({ 1: {} }), 7), 7);
-  assert.equal(failoverDelayOf(state, heard({ 1: {} }), undefined), defaultFailoverDelayMs);
 });

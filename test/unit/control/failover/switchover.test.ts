@@ -93,7 +93,7 @@ test("a paused cluster has an expected successor only during a switchover", () =
 
 test("the request overrides the drain setting, whose default drains only with a pooler", () => {
   assert.equal(drainTimeoutMs(undefined, -1, false), 0);
-  assert.equal(drainTimeoutMs(undefined, undefined, true), 5000);
+  assert.equal(drainTimeoutMs(undefined, -1, true), 5000);
   assert.equal(drainTimeoutMs({ timeoutMs: null, force: true }, 700, false), 700);
   assert.equal(drainTimeoutMs({ timeoutMs: 0, force: false }, 700, true), 0);
 });

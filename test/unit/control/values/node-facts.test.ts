@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
-import { completeView } from "../../../../src/control/api/older-releases.js";
+import { completeGossip, completeView } from "../../../../src/control/api/older-releases.js";
 import { type CheckName, type Finding, warning } from "../../../../src/control/values/findings.js";
 import { evidenceIn, factsOf, type NodeFacts } from "../../../../src/control/values/node-facts.js";
 import { parseAppMessage } from "../../../../src/transport/schemas.js";
@@ -68,6 +68,13 @@ test("gossip gets its facts from its findings only if it has none", () => {
     [2, 3, 4].map((id) => table.gossip.get(id)?.gossip.facts),
     [facts, {}, undefined],
   );
+});
+
+test("gossip says that commits wait by its words only if it lacks the field", () => {
+  const commitsWait = (sent: object) => completeGossip(gossip(2, sent)).commitsWait;
+  assert.equal(commitsWait({ waitingFor: "commits wait for 1 of b, c" }), true);
+  assert.equal(commitsWait({ waitingFor: "commits wait for 1 of b, c", commitsWait: false }), false);
+  assert.equal(commitsWait({ waitingFor: "b is slow" }), undefined);
 });
 
 test("a view gets its facts from its findings only if it has none", () => {
