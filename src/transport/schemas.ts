@@ -4,7 +4,7 @@ import * as v from "valibot";
 import { checkCommand, checkNewMember } from "../control/consensus/codec.js";
 import { describeIssues } from "../control/errors.js";
 import type { GossipChanges } from "../control/peers/changes.js";
-import type { Gossip } from "../control/peers/gossip.js";
+import type { CoreGossip, Gossip } from "../control/peers/gossip.js";
 import type { Outcome } from "../control/state/entries.js";
 import type { Member } from "../control/state/member.js";
 import type { Report } from "../control/state/promotion.js";
@@ -68,7 +68,7 @@ const findings: Schema<Finding[]> = v.array(
   }),
 );
 
-const coreGossip = {
+const coreGossip = v.object({
   id: nodeId,
   name: text,
   atMs: millis,
@@ -163,10 +163,16 @@ const coreGossip = {
   unreachable: v.exactOptional(v.object({ token, reaches: v.array(nodeId) })),
   rejoinPercent: v.exactOptional(integer),
   youReached: v.exactOptional(v.object({ token, timeline: integer, lsn })),
-};
+});
+
+/** Makes every field required, at any depth. */
+type Whole<T> = T extends object ? { [K in keyof T]-?: Whole<T[K]> } : T;
+type Covers<Checked extends Declared, Declared> = Checked;
+/** Fails to compile if the schema lacks an optional field, which would otherwise be dropped on receipt. */
+export type CheckedGossip = Covers<Whole<v.InferOutput<typeof coreGossip>>, Whole<CoreGossip>>;
 
 const allGossip = gossipFields.derive(() =>
-  v.object({ ...coreGossip, ...gossipFields.merge<object>((fields) => fields) }),
+  v.object({ ...coreGossip.entries, ...gossipFields.merge<object>((fields) => fields) }),
 );
 const gossip: Schema<Gossip> = v.lazy(allGossip);
 

@@ -1,4 +1,4 @@
-/** The operator's hooks. */
+/** The operator's hooks. To add one, see docs/contributing/declarations.md. */
 
 interface Hook {
   /** The setting that holds the shell command. */

@@ -65,8 +65,10 @@ export interface ConfigStatus {
   readonly failed?: boolean;
 }
 
-/** The status that each node sends to its peers several times per lease. */
-export interface Gossip {
+/** The status that each node sends to its peers several times per lease. Features add their fields to this interface. */
+export interface Gossip extends CoreGossip {}
+
+export interface CoreGossip {
   readonly id: NodeId;
   readonly name: string;
   /** The sender's wall-clock time, for display only. */

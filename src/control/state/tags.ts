@@ -1,4 +1,4 @@
-/** The tags of a member. */
+/** The tags of a member. To add one, see docs/contributing/declarations.md. */
 import * as c from "../values/check.js";
 
 /** An optional tag is absent unless it is set, because a member with an older protocol would reject it. */
