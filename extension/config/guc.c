@@ -685,11 +685,11 @@ define_failover(void)
 							check_rebuild_max_rate, NULL, NULL);
 	define_string("pg_replica.clone_command",
 				  "Shell command that restores a backup when this node is re-cloned.",
-				  "If it is empty or fails, the source named by pg_replica.clone_from is copied.",
+				  "If it is empty or fails, the source named by pg_replica.clone_from is cloned.",
 				  &pg_replica_clone_command, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
 	DefineCustomEnumVariable("pg_replica.clone_from",
-							 "The kind of source that is copied when this node is re-cloned.",
-							 "If a standby or the backup repository cannot be copied, the primary is.",
+							 "The kind of source from which this node is re-cloned.",
+							 "If a standby or the backup repository cannot be cloned, the primary is.",
 							 &pg_replica_clone_from, 0, clone_from_options, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.wal_space_reserve",
 							"Minimum free space on the pg_wal volume.",

@@ -4,7 +4,7 @@
  *
  * PostgreSQL never lets a slot begin before the current horizon, so each backend may cache it: GlobalVisState, or
  * RecentGlobalXmin on version 13. A copied slot does begin earlier. That is harmless during recovery, but after a promotion a
- * backend would prune catalog pages with its cached value and remove rows that the copy needs.
+ * backend would prune catalog pages with its cached value and remove rows that the clone needs.
  *
  * So when the guard moves back, the control worker sends an invalidation message. A backend reads it before its next transaction
  * touches a page, and computes its horizon again. Transactions that were already running may never read it. They are listed as old

@@ -87,7 +87,7 @@ export class CredentialChecks {
         ({ authorities }) => authorities.length > 1 || authorities[0] === "CA 0",
       );
     }
-    // A server that is being rewound or copied accepts nobody.
+    // A server that is being rewound or re-cloned accepts nobody.
     if (host.absent || host.rejoin !== null) return false;
     // A rotation does not wait for a delayed standby, but must name it in a warning.
     const warnings = activeOperation(this.#cluster.truth)?.reports.flatMap((report) => report.warnings) ?? [];

@@ -32,7 +32,7 @@ export class SwapChecks implements SwapObserver {
   }
 
   rejoining({ id, branch, flushed }: Server, { why, unpromotedOn }: RejoinIntent): void {
-    if (unpromotedOn !== undefined || /an operator asked|copy is incomplete/.test(why ?? "")) return;
+    if (unpromotedOn !== undefined || /an operator asked|clone is incomplete/.test(why ?? "")) return;
     const lost = this.#cluster.remote.erased.find((record) => holds(branch, flushed, record.branch, record.at));
     if (lost === undefined) return;
     const text = `node ${id} gives up record ${lost.at}, which the upstream lost in a rollback: ${why}`;

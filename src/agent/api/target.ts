@@ -117,7 +117,7 @@ function commandContext(env: TargetEnvironment, context: NodeContext, node: Targ
     reloadServer: () => env.postmaster.reload(),
     inspect: (text) => node.server().inspect(text),
     recloneServer: (source) => {
-      log.info("an operator asked for a new copy of this server");
+      log.info("an operator asked for a re-clone of this server");
       node.reconciler.recloneServer(source);
     },
     damagedSource,

@@ -42,14 +42,14 @@ async function reinitNode(context: CommandContext, args: ReinitArgs): Promise<st
   if (primaryId(state) === member.id) {
     throw new CommandError(
       "is-primary",
-      `${member.name} is the primary and cannot be reinitialized`,
+      `${member.name} is the primary and cannot be re-cloned`,
       "Switch over to another node first: pg_replica switchover.",
     );
   }
   requireSteady(state);
   requireServer(context, member);
   if (!(await context.primaryHealthy())) {
-    throw new CommandError("no-primary", "there is no healthy primary to copy from", "See pg_replica list.");
+    throw new CommandError("no-primary", "there is no healthy primary to clone", "See pg_replica list.");
   }
   await requireRestartable(context, member);
   const source = args.source === undefined ? undefined : String(args.source);
@@ -66,13 +66,13 @@ async function reinitInStandbyCluster(context: CommandContext, member: Member, a
   if (args.source !== undefined) {
     throw new CommandError(
       "standby-cluster",
-      "a standby cluster chooses the source of a copy itself",
+      "a standby cluster chooses the source of a re-clone itself",
       "Omit --source.",
       "22023",
     );
   }
   if (leader === member.id && upstream?.dsn === null) {
-    const message = `${member.name} is the standby leader, and the upstream has no server to copy`;
+    const message = `${member.name} is the standby leader, and the upstream has no server to clone`;
     throw new CommandError("is-primary", message, "Switch over to another node first: pg_replica switchover.");
   }
   const { name = "", timeline = null, lsn = null } = standbyLeaderOf(context.view()) ?? {};
@@ -92,7 +92,7 @@ async function requireClonable(context: CommandContext): Promise<void> {
   const why = primary === undefined ? "the cluster has no primary" : await context.whyNotCopyable(primary);
   if (why === null) return;
   const hint = "Nothing was changed. Correct this and try again.";
-  throw new CommandError("not-copyable", `cannot copy the primary: ${why}`, hint);
+  throw new CommandError("not-copyable", `cannot clone the primary: ${why}`, hint);
 }
 
 function witness({ name }: Member): CommandError {
@@ -105,7 +105,7 @@ export function requireServer(context: CommandContext, member: Member): void {
   if (!context.rejoining()) return;
   throw new CommandError(
     "no-server",
-    `the server of ${name} is being rewound or copied`,
+    `the server of ${name} is being rewound or re-cloned`,
     "Wait until pg_replica list shows it as streaming.",
   );
 }
@@ -124,7 +124,7 @@ async function requireCloneSource(context: CommandContext, node: string, source:
   if (why !== null) throw new CommandError("not-copyable", why, cloneSourceHint);
   const problem = await whyNoAnswer(context, node, source);
   if (problem !== null) {
-    const message = `cannot copy from ${describeCloneSource(source, hasRepository(context.view()))}: ${problem}`;
+    const message = `cannot clone from ${describeCloneSource(source, hasRepository(context.view()))}: ${problem}`;
     throw new CommandError("not-copyable", message, "Nothing was changed. Correct this, or choose another source.");
   }
   // A damaged server cannot answer. `prepare` then finds out.

@@ -435,7 +435,7 @@ export class Reconciler {
     else this.restartServer();
   }
 
-  /** Handles `reinit`. The next pass starts the re-clone, or cancels it if this node has no primary to copy. */
+  /** Handles `reinit`. The next pass starts the re-clone, or cancels it if this node has no primary to clone. */
   recloneServer(source?: string): void {
     if (this.#status.leaving || this.#rejoiner.isStarting) {
       throw new CommandError("in-progress", "this node's server is being stopped", "Try again when it has started.");

@@ -267,7 +267,7 @@ function checkRest({ pgdata, settings }: ConfigFacts): SettingFinding[] {
     found.push({
       level: "warning",
       setting: "full_page_writes",
-      problem: "pg_rewind cannot use this node as its source, so nodes that rejoin from it need a full copy",
+      problem: "pg_rewind cannot use this node as its source, so nodes that rejoin from it need a re-clone",
       fix: "full_page_writes = on",
     });
   }

@@ -145,7 +145,7 @@ export class VolumeMonitor {
     const override = `To continue regardless, run "pg_replica reinit ${selfName}"`;
     // Even if the source lacks it too: a rewind would skip its files, and it would later count as intact.
     const absent = this.#records.find((record) => isLost(record) && record.condition !== "stale");
-    if (absent !== undefined) return `${describeLoss(absent)}, and a copy would fill its mount point. ${override}`;
+    if (absent !== undefined) return `${describeLoss(absent)}, and a re-clone would fill its mount point. ${override}`;
     const holdsTablespace = this.#records.some(({ id, holdsData }) => isTablespace(id) && holdsData);
     if (holdsTablespace && !input.gossip.has(source)) return `that node has not reported its volumes yet. ${override}`;
     const endangered = source === input.selfId ? undefined : endangeredBy(input, source);

@@ -70,7 +70,7 @@ export async function planFromUpstream(situation: Situation, upstream: Upstream)
   const { access, state } = situation;
   const source = await findSource(access, state, upstream.dsn, situation.end);
   if (isUnable(source)) return waiting(source.why);
-  if (situation.wantsCopy && !source.isWritable) return waiting("the upstream has no writable primary to copy");
+  if (situation.wantsCopy && !source.isWritable) return waiting("the upstream has no writable primary to clone");
   const judged = await judge(situation, source, upstream.restoreCommand !== null);
   // Only a writable primary shows which history counts.
   if (judged.verdict.kind !== "follow" && !source.isWritable) return waiting(judged.verdict.why);
@@ -126,11 +126,11 @@ interface Judged {
 
 async function judge(situation: Situation, source: RemoteServer, hasArchive = false): Promise<Judged> {
   const { access, end, wantsCopy, pointedAt, token } = situation;
-  if (wantsCopy) return { verdict: { kind: "rebuild", why: "an operator asked for a new copy" } };
+  if (wantsCopy) return { verdict: { kind: "rebuild", why: "an operator asked for a re-clone" } };
   if (end === null) {
     const isCloneOfSource = pointedAt === null || compareTokens(pointedAt, token) === 0;
     return {
-      verdict: isCloneOfSource ? { kind: "follow" } : { kind: "rebuild", why: "this node's copy is incomplete" },
+      verdict: isCloneOfSource ? { kind: "follow" } : { kind: "rebuild", why: "this node's clone is incomplete" },
     };
   }
   const comparison = await compareWith(access, end, source);
@@ -164,7 +164,7 @@ function planOf(
   const remedies = {
     restart: "restarting this server",
     rewind: `rewinding from ${name}`,
-    rebuild: `rebuilding from ${name}`,
+    rebuild: `re-cloning from ${name}`,
   };
   const action: RejoinAction = {
     type: "rejoin",

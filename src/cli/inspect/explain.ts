@@ -246,7 +246,7 @@ function troubleOf(member: MemberView, leaseMs: number): string | null {
     return `It is unreachable (last seen: ${heard}). ${more}`;
   }
   if (member.state === "rejoining") {
-    return "Its server is being rewound or copied from the primary. The node votes, but cannot take over until it streams.";
+    return "Its server is being rewound or re-cloned from the primary. The node votes, but cannot take over until it streams.";
   }
   if (member.role === "standby" && member.state === "in recovery" && member.tags.nofailover) {
     return "It is running but not streaming. A delayed standby first replays its local WAL; otherwise, see its server's log.";

@@ -64,10 +64,10 @@ export async function runReinit(
   if (!options.wait) return;
   const after = await waitForRestart(agent, node, before.postmasterStartTime, options.deadlineMs);
   if (after.self.rejoinGivenUp === true) {
-    const message = `the copy failed: node "${node}" was restarted with its old data`;
+    const message = `the re-clone failed: node "${node}" was restarted with its old data`;
     throw new CliError("not-copyable", message, "See that node's log for the cause.", exitCodes.failed);
   }
-  terminal.print(`${node} was copied again and ${awaitsTransaction(after) ? withoutConnectionsText : "is streaming"}`);
+  terminal.print(`${node} was re-cloned and ${awaitsTransaction(after) ? withoutConnectionsText : "is streaming"}`);
 }
 
 /** Longer than an attempt to start a server and the pause after it. */
@@ -118,7 +118,7 @@ function checkReinit(view: NodeView, node: string): void {
   if (name !== view.primary) return;
   throw new CliError(
     "is-primary",
-    `${node} is the primary and cannot be reinitialized`,
+    `${node} is the primary and cannot be re-cloned`,
     role !== "stopped"
       ? "Switch over to another node first: pg_replica switchover."
       : 'Its server accepts no writes, so wait for the failover, or run "pg_replica failover" first.',

@@ -46,8 +46,8 @@ export async function requireIncludes(pgdata: string): Promise<void> {
   const list = missing.map(({ path, file, number }) => `"${path}" (file "${file}" line ${number})`).join(", ");
   throw new CliError(
     "bad-config",
-    `the copied configuration includes ${list}, which could not be found on this machine`,
-    "Copy what is missing from the primary, or remove the include. Then repeat this command, which keeps the copied data.",
+    `the cloned configuration includes ${list}, which could not be found on this machine`,
+    "Copy what is missing from the primary, or remove the include. Then repeat this command, which keeps the cloned data.",
   );
 }
 
@@ -57,7 +57,7 @@ export async function useOwnPaths(pgdata: string, bindir: string, terminal: Term
   const { changes, missing } = ownPaths(pgdata, settings, existsSync);
   writeNodeConfiguration(pgdata, changes);
   for (const [name, path] of Object.entries(changes)) {
-    terminal.note(`${name} = ${path} (the copied configuration had the primary's path)`);
+    terminal.note(`${name} = ${path} (the cloned configuration had the primary's path)`);
   }
   // A file without a managed block is one that the primary did not use. It may be initdb's, which trusts local users.
   if (changes.hba_file !== undefined && !hasHbaLines(changes.hba_file)) rmSync(changes.hba_file, { force: true });

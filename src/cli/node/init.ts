@@ -61,7 +61,7 @@ export async function runInit(
   );
   if (flags.secretFile && describeSecret(flags) !== null) await requireWritableFile(flags.secretFile);
   if (asksForStandbyCluster(flags)) {
-    refuseInitdbOptions(flags.initdb, "a standby cluster copies its upstream's database");
+    refuseInitdbOptions(flags.initdb, "a standby cluster clones its upstream's database");
     await requireNoCluster(flags, credentials);
     if (await initStandbyCluster({ ...flags, auth }, bindir, terminal)) terminal.print(nextSteps(flags, bindir));
     return;

@@ -227,7 +227,7 @@ async function nearbyStandby(flags: JoinFlags, info: ClusterInfo, terminal: Term
     await requireReplicationLogin(standby);
     return standby;
   } catch (error) {
-    terminal.note(`warning: cannot copy node "${standby.name}" in the same site: ${describeError(error)}`);
+    terminal.note(`warning: cannot clone node "${standby.name}" in the same site: ${describeError(error)}`);
     return null;
   }
 }

@@ -63,7 +63,7 @@ export async function initStandbyCluster(
   // The copy checks again, and gives the warnings then.
   const log = (message: string) => (flags.dryRun === true ? terminal.note(message) : undefined);
   if (!isCloned) await requireRoomToClone({ pgdata, sourceDsn: source?.dsn ?? "", command: cloneCommand, log });
-  const what = cloneCommand === undefined ? `copy ${source?.name}` : "run the clone command";
+  const what = cloneCommand === undefined ? `clone ${source?.name}` : "run the clone command";
   if (flags.dryRun === true) {
     terminal.print(`would do: ${what} to create ${pgdata} as node ${flags.nodeId} of a new standby cluster`);
     return false;
@@ -110,7 +110,7 @@ function readUpstream(flags: StandbyInitFlags, major: number): Upstream {
   if (problem !== null) throw new CliError("bad-upstream", problem.message, problem.hint);
   if (upstream.dsn === null && flags.cloneCommand === undefined) {
     const hint = "Add --clone-command with a command that restores a base backup into $PG_REPLICA_TARGET.";
-    throw new CliError("bad-usage", "without --upstream there is no server to copy", hint);
+    throw new CliError("bad-usage", "without --upstream there is no server to clone", hint);
   }
   if (flags.pwfile !== undefined) {
     throw new CliError(
@@ -177,7 +177,7 @@ async function cloneUpstream(
   const { pgdata, nodeId, cloneCommand, maxRate } = flags;
   const { bindir, major, source, upstream } = job;
   const { name = "", dsn = "", systemIdentifier = "" } = source ?? {};
-  terminal.note(cloneCommand === undefined ? `copying ${name} into ${pgdata}` : `restoring a backup into ${pgdata}`);
+  terminal.note(cloneCommand === undefined ? `cloning ${name} into ${pgdata}` : `restoring a backup into ${pgdata}`);
   if (existsSync(pgdata)) chmodSync(pgdata, 0o700);
   const bar = new ProgressBar(terminal);
   let inherited: ReadonlyMap<string, string> = new Map();

@@ -77,7 +77,7 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
   ).action(async (node: string | undefined, flags: TargetFlags) => {
     await (await import("../manage/node-change.js")).runReload(await agentOf(flags), node ?? null, terminal);
   });
-  withChange(withTarget(program.command("reinit <node>").description("replace a standby's data with a new copy")))
+  withChange(withTarget(program.command("reinit <node>").description("re-clone a standby, which replaces its data")))
     .option("--source <source>", "primary, standby, repository, command (pg_replica.clone_command) or a node's name")
     .option("--wait", "wait until the standby is streaming again")
     .option("--timeout <seconds>", "with --wait: how long to wait without progress", seconds(1, 604_800), 86_400)

@@ -42,11 +42,11 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
       "--clone-command <command>",
       "shell command that restores a backup into $PG_REPLICA_TARGET (default: use pg_basebackup)",
     )
-    .option("--clone-fallback", "use pg_basebackup if --clone-command does not produce a usable copy")
+    .option("--clone-fallback", "use pg_basebackup if --clone-command does not produce a usable clone")
     .addOption(
       new Option(
         "--from-repository",
-        "copy the newest backup instead of the primary; resumes if interrupted",
+        "clone the newest backup instead of the primary; resumes if interrupted",
       ).conflicts(["cloneCommand", "maxRate"]),
     )
     .option("--wait <seconds>", "how long to retry if the cluster is not available yet", seconds(0, 86_400), 0)

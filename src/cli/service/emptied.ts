@@ -78,7 +78,7 @@ async function waitForSource(node: Node, terminal: Terminal): Promise<Reclone | 
     if (performance.now() < untilMs && node.addresses.length > 0) continue;
     throw new CliError(
       "no-primary",
-      `node "${node.name}" has no data, and found no primary to copy`,
+      `node "${node.name}" has no data, and found no primary to clone`,
       `Start the other nodes. If they have no majority without this one, run "pg_replica force-quorum" on one of them. To join the cluster that results, or any other, or to create a new one, first delete "${node.file}".`,
       exitCodes.failed,
     );

@@ -9,7 +9,7 @@ import type { HookCommands } from "./hooks.js";
 export interface AgentConfig extends HookCommands {
   /** Defaults to a data node. A witness has no server, so its `server` fields are empty. */
   readonly kind?: Member["kind"];
-  /** Set for a vote-only agent, which runs while the server is being rewound or copied, fails to start, or is held. */
+  /** Set for a vote-only agent, which runs while the server is being rewound or re-cloned, fails to start, or is held. */
   readonly standsInFor?: "rejoin" | "start" | "hold";
   readonly nodeId: string;
   readonly peers: ReadonlyArray<{ readonly name: string; readonly host: string; readonly port: number }>;

@@ -25,7 +25,7 @@ export function catchUp(input: CatchUpInput): Extract<NodeAction, { type: "rejoi
   const reported = gossip.get(primary.id)?.gossip;
   const why = "this node's data is from before the last restore or upgrade";
   const rejoin = { type: "rejoin", token, primary, hold: holdText(state, generation?.token) } as const;
-  const rebuild = { ...rejoin, method: "rebuild", text: `${why}; rebuilding from ${primary.name}` } as const;
+  const rebuild = { ...rejoin, method: "rebuild", text: `${why}; re-cloning from ${primary.name}` } as const;
   if (standby !== undefined) return reported?.role === "standby" ? { ...rebuild, otherSources: [], timeline: 1 } : null;
   const timeline = promotionOf(state, token)?.timeline ?? null;
   if (timeline === null || reported?.role === "stopped" || !tokensEqual(reported?.token ?? null, token)) return null;

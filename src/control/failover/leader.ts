@@ -208,7 +208,7 @@ export const failoverTable: readonly FailoverRow[] = [
   {
     name: "not open in time",
     phases: ["promoted", "granted"],
-    when: "not open within max(4 D, 10 s) of the grant or of its last reported wait, doubled for each attempt, unless it has written its marker and waits for a copy of itself",
+    when: "not open within max(4 D, 10 s) of the grant or of its last reported wait, doubled for each attempt, unless it has written its marker and waits for a standby to rejoin",
     act: (input) => {
       const overdueMs = input.now - openTimeoutStartMs(input) - openTimeoutMs(input);
       if (overdueMs <= 0 || hasDeclined(input) || isAwaitingRejoins(input)) return null;

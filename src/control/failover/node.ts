@@ -258,7 +258,7 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
   }
   // This also applies to a server that fails to start or rejects connections.
   if (input.rebuildAsked === true && state.phase.kind === "steady") {
-    const text = `an operator asked for a new copy of ${primary.name}`;
+    const text = `an operator asked for a re-clone from ${primary.name}`;
     return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
   }
   const repair = repairing(input, token, primary, timeline);
@@ -291,7 +291,7 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
   const { state, server, pointedAt, promotedUnder } = input;
   // An unfinished rejoin can only be completed from the primary that it began with.
   if (server.rejoining === true && !tokensEqual(pointedAt, token)) {
-    const text = `a rejoin was not completed before ${primary.name} became primary; rebuilding from it`;
+    const text = `a rejoin was not completed before ${primary.name} became primary; re-cloning from it`;
     return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
   }
   // We save the new upstream (`pointedAt`) before reloading PostgreSQL. After a crash between the two they differ, so
@@ -322,7 +322,7 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
     const text = `following ${primary.name} under token ${formatToken(token)}`;
     return { type: "follow", token, primary, loss, text };
   }
-  const text = `${verdict.why}; ${verdict.kind === "rewind" ? "rewinding" : "rebuilding"} from ${primary.name}`;
+  const text = `${verdict.why}; ${verdict.kind === "rewind" ? "rewinding" : "re-cloning"} from ${primary.name}`;
   const shared = sharedTimeline(state, token, branch);
   const timelines = shared === null ? { timeline } : { timeline, sharedTimeline: shared };
   const rejoin = { type: "rejoin", token, primary, method: verdict.kind, ...timelines, loss, text } as const;

@@ -47,7 +47,7 @@ export function heardWithin(input: Pick<LeaderInput, "gossip" | "now">, id: Node
 }
 
 /**
- * Whether the node reports that its server is being rewound or copied. Its agent votes meanwhile, possibly for hours.
+ * Whether the node reports that its server is being rewound or re-cloned. Its agent votes meanwhile, possibly for hours.
  */
 export function isRejoining({ gossip }: Pick<LeaderInput, "gossip">, id: NodeId): boolean {
   return gossip.get(id)?.gossip.state === "rejoining";

@@ -100,23 +100,23 @@ const rules: Record<RepairCause, Rule> = {
   // 5. Re-clone, unless `../server/last-copy.ts` objects.
   "stale-volume": (input) => {
     if (!input.whyReclone || !isSettled(input)) return null;
-    return { remedy: "rebuild", text: `${input.whyReclone}; rebuilding from ${primaryOf(input).name}` };
+    return { remedy: "rebuild", text: `${input.whyReclone}; re-cloning from ${primaryOf(input).name}` };
   },
   "damaged-wal": (input) => {
     // The re-clone skips the damaged record, after which only the history shows that no restore can pass it.
     const damage = input.stalls?.damage;
     if (!damage?.isInHistory || damage.refetches <= refetchLimit || !isSettled(input)) return null;
-    const text = `the WAL after ${damage.lsn} is still damaged after it was fetched ${refetchLimit} more times; rebuilding from ${primaryOf(input).name}`;
+    const text = `the WAL after ${damage.lsn} is still damaged after it was fetched ${refetchLimit} more times; re-cloning from ${primaryOf(input).name}`;
     return { remedy: "rebuild", text };
   },
   "refused-again": (input) => {
     if (!isRefused(input) || input.stalls?.lastRemedy !== "restart") return null;
-    const text = `this server cannot stream from ${primaryOf(input).name} even after a restart; rebuilding from it`;
+    const text = `this server cannot stream from ${primaryOf(input).name} even after a restart; re-cloning from it`;
     return { remedy: "rebuild", text };
   },
   "removed-wal": (input) => {
     if (!follows(input) || !lacksWal(input.server)) return null;
-    const text = `${primaryOf(input).name} no longer has the WAL that comes after ${input.server.replayLsn ?? "this node's position"}; rebuilding from it`;
+    const text = `${primaryOf(input).name} no longer has the WAL that comes after ${input.server.replayLsn ?? "this node's position"}; re-cloning from it`;
     return { remedy: "rebuild", text };
   },
 };

@@ -79,7 +79,7 @@ export const cloneSourceHint = 'Use "primary", "standby", "command", "repository
 export function whyNotCloneSource(view: NodeView, node: string, requested: string): string | null {
   const { members, primary, self } = view;
   const old = members.find(({ name, version }) => [node, self.name].includes(name) && version?.startsWith("0.1."));
-  if (old !== undefined) return `node "${old.name}" runs pg_replica ${old.version}, which can only copy the primary`;
+  if (old !== undefined) return `node "${old.name}" runs pg_replica ${old.version}, which can only clone the primary`;
   // Without backups, "repository" is an ordinary name, as it was in 0.3.0.
   const isName = requested === "repository" && !hasRepository(view);
   if (isName && !members.some(({ name }) => name === requested)) return "backups are not set up";
@@ -92,7 +92,7 @@ export function whyNotCloneSource(view: NodeView, node: string, requested: strin
     return describeIncompleteSource(meant[0].name);
   const isKeyword = keywords.includes(requested) && !isName;
   if (isKeyword || requested === primary || standbys.some(({ name }) => name === requested)) return null;
-  if (requested === node) return `node "${node}" cannot be copied from itself`;
+  if (requested === node) return `node "${node}" cannot be cloned from itself`;
   const isMember = members.some(({ name }) => name === requested);
   return isMember ? `node "${requested}" is not a streaming standby` : `node "${requested}" does not exist`;
 }

@@ -60,11 +60,11 @@ export function suspicionFinding(
   { source, selfName }: Pick<RecloneInput, "source" | "selfName">,
 ): Finding {
   const keeps = (why: string, fix: string) =>
-    warning("reclone", source, `it keeps its data instead of copying ${source}, ${why}`, fix);
+    warning("reclone", source, `it keeps its data instead of cloning ${source}, ${why}`, fix);
   const reinit = `save what you need from this node and run "pg_replica reinit ${selfName}"`;
   switch (suspicion.cause) {
     case "pages": {
-      const fix = `This node's log names the pages. Switch over to a sound standby and reinit ${source}, or repair the pages and restart this node. To copy them as they are, ${reinit}.`;
+      const fix = `This node's log names the pages. Switch over to a sound standby and re-clone ${source}, or repair the pages and restart this node. To copy them as they are, ${reinit}.`;
       return { ...keeps("which has pages with bad checksums", fix), level: "error" };
     }
     case "wal":
@@ -84,8 +84,8 @@ export function suspicionFinding(
 
 /** For a node that has no data to keep, and whose copy has failed on a checksum. */
 export function damagedSourceFinding(source: string, selfName: string): Finding {
-  const problem = `it has no usable data, and does not copy ${source}, which has pages with bad checksums`;
-  const fix = `This node's log names the pages. Switch over to a sound standby and reinit ${source}, or repair the pages and restart this node. To copy them as they are, run "pg_replica reinit ${selfName}".`;
+  const problem = `it has no usable data, and does not clone ${source}, which has pages with bad checksums`;
+  const fix = `This node's log names the pages. Switch over to a sound standby and re-clone ${source}, or repair the pages and restart this node. To copy them as they are, run "pg_replica reinit ${selfName}".`;
   return { ...warning("reclone", source, problem, fix), level: "error" };
 }
 

@@ -27,7 +27,7 @@ export function judgeReclone(
   const source = leadingMember(view);
   // The cluster names a lost primary until it has chosen another.
   if (source === undefined || source.name === node.name || view.phase !== "steady" || view.token === null) {
-    return wait("the cluster has no primary to copy");
+    return wait("the cluster has no primary to clone");
   }
   if (!view.members.some(({ name }) => name === node.name)) return { kind: "removed" };
   // The copy would replace this node's tablespaces, which may be the last to have that data.

@@ -170,7 +170,7 @@ async function restored(
     return true;
   } catch (error) {
     if (!(error instanceof CloneCommandError) || fallback !== true) throw error;
-    log(`${error.message}; copying the primary with pg_basebackup instead`);
+    log(`${error.message}; cloning the primary with pg_basebackup instead`);
     rmSync(staging, { recursive: true, force: true });
     await requireRoomToClone({ ...options, command: undefined });
     return false;

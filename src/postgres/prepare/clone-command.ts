@@ -84,7 +84,7 @@ async function runCommand({ command, target, bindir, lockFd, log }: Restore): Pr
     if (!(error instanceof ToolError)) throw error;
     throw new CloneCommandError(
       `the clone command failed: ${error.message}`,
-      "Correct the command and run join again, or omit --clone-command to copy the primary with pg_basebackup.",
+      "Correct the command and run join again, or omit --clone-command to clone the primary with pg_basebackup.",
       { cause: error },
     );
   }
@@ -116,7 +116,7 @@ async function checkClone(restore: Restore): Promise<void> {
   const label = readFileIfThere(join(target, "backup_label"));
   if (label === null && control.state !== "shut down" && control.state !== "shut down in recovery") {
     throw refusal(
-      `left no backup_label, and the copied server was ${control.state}, so the copy may be inconsistent`,
+      `left no backup_label, and the copied server was ${control.state}, so the clone may be inconsistent`,
       "Restore a finished backup with its backup_label, or the copy of a server that was shut down.",
     );
   }
@@ -157,7 +157,10 @@ async function checkHistory(
   const wal = await readWalOf(client, timeline);
   const diverged = divergence(control, timeline, wal.history);
   if (diverged !== null) {
-    throw refusal(`restored a copy from ${diverged}`, "Restore an older backup, or one of the primary's own history.");
+    throw refusal(
+      `restored a backup from ${diverged}`,
+      "Restore an older backup, or one of the primary's own history.",
+    );
   }
   const directory = join(restore.target, "pg_wal");
   mkdirSync(directory, { recursive: true, mode: 0o700 });
@@ -173,7 +176,7 @@ async function checkHistory(
   });
   await bringMissingWal(restore, chain, (segment) =>
     refusal(
-      `restored a copy that needs WAL starting at ${formatLsn(startLsn)}, but segment ${segment} is not available from its pg_wal, from node "${source.node}" or through its restore_command`,
+      `restored a backup that needs WAL starting at ${formatLsn(startLsn)}, but segment ${segment} is not available from its pg_wal, from node "${source.node}" or through its restore_command`,
       "Restore a newer backup, have the command leave the WAL in pg_wal, or raise wal_keep_size on the primary.",
     ),
   );
@@ -211,7 +214,7 @@ async function bringMissingWal(
     command ??= await settingOf(restore, "restore_command");
     if (missing === last || command === "") throw failure(missing);
     last = missing;
-    restore.log(`fetching the WAL segment ${missing} with the copy's restore_command`);
+    restore.log(`fetching the WAL segment ${missing} with the clone's restore_command`);
     const text = expandCommand(command, { f: missing, p: `pg_wal/${missing}`, r: missing });
     const run = { bindir: "/bin", tool: "sh", args: ["-c", text], cwd: restore.target, warn: restore.log };
     await runTool(run).catch((error: unknown) => {

@@ -34,7 +34,7 @@ export function lostByRefill(pgdata: string, layout: Layout): string[] {
 /** A request to refill a directory does not cover a database that has been put back since. @throws PrepareError */
 export function refuseReturnedData(pgdata: string, { why }: RejoinIntent): void {
   if (why !== emptiedReason || !existsSync(join(pgdata, "PG_VERSION"))) return;
-  const message = `"${pgdata}" was empty when a copy was requested, but now holds a database: move it aside, and start the node again`;
+  const message = `"${pgdata}" was empty when a re-clone was requested, but now holds a database: move it aside, and start the node again`;
   throw new PrepareError("PREPARE_WOULD_DELETE", message);
 }
 

@@ -39,7 +39,7 @@ export async function findStandbys(rejoin: Rejoin, intent: RejoinIntent, primary
       }
       return [{ ...primary, node, dsn, tablespaces, replayLsn: row.lsn }];
     }).catch((error: unknown) => {
-      rejoin.info(`cannot copy node "${node}": ${describeError(error)}`);
+      rejoin.info(`cannot clone node "${node}": ${describeError(error)}`);
       return [];
     }),
   );
@@ -100,6 +100,6 @@ export async function catchUp(rejoin: Rejoin, intent: RejoinIntent, primary: Sou
   const missing = await fetchWal({ dsn: primary.dsn, directory, names, segmentBytes, endLsn, onProgress });
   if (missing !== null) throw new Error(`node "${primary.node}" has removed WAL segment ${missing}`);
   await syncDataDirectory(rejoin.tool, rejoin.stagingNew);
-  if ((await rejoin.findSource(intent)).timeline !== timeline) throw new Error("the primary changed during the copy");
+  if ((await rejoin.findSource(intent)).timeline !== timeline) throw new Error("the primary changed during the clone");
   await writeHistories(rejoin.stagingNew, timeline, history);
 }

@@ -254,7 +254,7 @@ async function converge(rejoin: Rejoin, intent: RejoinIntent, found: PhaseName |
     applyRewind(rejoin);
     return { action: "finished", why: "the rewind was complete", sourceNode: null };
   }
-  if (found === "rebuild") return reclone(rejoin, intent, "a rebuild was interrupted");
+  if (found === "rebuild") return reclone(rejoin, intent, "a re-clone was interrupted");
   if (intent.method === "rebuild") return reclone(rejoin, intent, intent.why);
   rejoin.removeScratch();
   if (found === null || found === "recover" || found === "move-out") {

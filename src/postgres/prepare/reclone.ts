@@ -93,7 +93,7 @@ export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: strin
   const whyNot = async ({ node, dsn }: Pick<Source, "node" | "dsn">) => {
     const why = clonesOnlyPrimary({ ...preferences, primary: node }) ? await whyNotCopyable(dsn, check) : null;
     isRefused = why !== null;
-    return isRefused ? `it cannot be copied: ${why}` : null;
+    return isRefused ? `it cannot be cloned: ${why}` : null;
   };
   const source = await rejoin.findSource(intent, whyNot).catch((error: unknown) => {
     if (isRefused && rejoin.isIntact()) notePostponed(rejoin.stateDir, intent.token, "copy-failed");
@@ -131,7 +131,7 @@ export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: strin
     if (isDamaged) notePostponed(rejoin.stateDir, intent.token, "source-damaged");
     const from = describeCloneSource(intent.cloneSource, cloneRepository(rejoin.pgdata) !== null);
     const what = intent.cloneSource === undefined ? source.node : `from ${from}`;
-    const message = `could not copy ${what}, so this node keeps its data: ${describeError(error)}`;
+    const message = `could not clone ${what}, so this node keeps its data: ${describeError(error)}`;
     throw new PrepareError("PREPARE_SOURCE_NOT_READY", message, { cause: error });
   }
   await recordDoubtful(rejoin.stateDir, used.doubtful);
@@ -153,7 +153,7 @@ export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: strin
  */
 async function awaitDecision(rejoin: Rejoin, intent: RejoinIntent, source: Source, error: Error): Promise<void> {
   const { stateDir, options } = rejoin;
-  const message = `cannot copy ${source.node}, because ${error.message}`;
+  const message = `cannot clone ${source.node}, because ${error.message}`;
   const ways = `Switch over to a sound standby, or repair these pages and restart this node. To copy them as they are, run "pg_replica reinit ${intent.node ?? "NODE"}", or create the file "${join(stateDir, damageAcceptedFile)}" if that cannot reach this node.`;
   noteDamagedSource(stateDir, source.node);
   options.log("warning", `${message}. ${ways}`);
@@ -168,7 +168,7 @@ async function awaitDecision(rejoin: Rejoin, intent: RejoinIntent, source: Sourc
 async function requireTurn(rejoin: Rejoin, intent: RejoinIntent, source: Source, reason: string): Promise<void> {
   if (!intent.copyNeedsTurn || !rejoin.isIntact() || (await findStandbys(rejoin, intent, source)).length > 0) return;
   notePostponed(rejoin.stateDir, intent.token, "copy-failed");
-  const message = `this node needs a full copy, and must take turns with the other standbys: ${reason}`;
+  const message = `this node needs a re-clone, and must take turns with the other standbys: ${reason}`;
   throw new PrepareError("PREPARE_SOURCE_NOT_READY", message);
 }
 
@@ -215,7 +215,7 @@ async function cloneFromFirst(
     if (others[0] === undefined) throw error;
     rejoin.options.log(
       "warning",
-      `could not copy from ${method.name}, trying ${others[0].name}: ${describeError(error)}`,
+      `could not clone from ${method.name}, trying ${others[0].name}: ${describeError(error)}`,
     );
     rejoin.removeScratch();
     return cloneFromFirst(rejoin, intent, others, layout);
@@ -246,7 +246,9 @@ async function cloneWith(rejoin: Rejoin, intent: RejoinIntent, method: Method, l
   }
   await requireRoom(rejoin, method, layout, room);
   if (rejoin.isRecoverable()) {
-    const cause = method.isInPlace ? "the tablespace directories must be empty" : "not enough space for two copies";
+    const cause = method.isInPlace
+      ? "the tablespace directories must be empty"
+      : "not enough space beside the old data";
     rejoin.info(`${cause}: taking a trial backup of ${source.node} before deleting the old data`);
     await runTrialBackup(
       rejoin.tool,
@@ -323,9 +325,9 @@ async function takeBackup(rejoin: Rejoin, intent: RejoinIntent, source: Source, 
     maxRateKb: rejoin.options.maxRateKb ?? 0,
     acceptsDamage: intent.isRequested === true,
     warn: (message) => rejoin.options.log("warning", message),
-    onProgress: rejoin.progress("rebuild"),
+    onProgress: rejoin.progress("re-clone"),
   });
   const control = rejoin.readControl(rejoin.stagingNew);
-  if (isUnable(control)) throw new PrepareError("PREPARE_REBUILD_FAILED", `the copy is unusable: ${control.why}`);
+  if (isUnable(control)) throw new PrepareError("PREPARE_REBUILD_FAILED", `the clone is unusable: ${control.why}`);
   rejoin.step("copied");
 }

@@ -101,7 +101,7 @@ async function planRewind(rejoin: Rejoin, intent: RejoinIntent, source: Source):
   const control = rejoin.readControl(rejoin.staging);
   if (isUnable(control)) return control;
   if (control.isUnfinishedBackup)
-    return unable("this node has not reached consistency since it was last copied or rewound");
+    return unable("this node has not reached consistency since it was last cloned or rewound");
   if (!control.dataChecksums && !control.walLogHints) return unable("neither data checksums nor wal_log_hints are on");
   const timeline = Math.max(control.timeline, control.minRecoveryPointTimeline);
   if (intent.sharedTimeline === undefined && timeline >= source.timeline) {

@@ -21,7 +21,7 @@ export interface Destination {
   readonly tablespaces?: Readonly<Record<string, string>>;
   /** Leaves out those other tablespaces, whose place has not been chosen yet. */
   readonly skipsOtherTablespaces?: boolean;
-  /** The WAL that the copy needs because it starts from an older backup. */
+  /** The WAL that the clone needs because it starts from an older backup. */
   readonly walBytes?: number | undefined;
 }
 
@@ -95,7 +95,7 @@ export class Room {
 
   /** Stands in for a source that could not be measured, and never finds a shortage. */
   static unknown(cause: unknown, warn: (text: string) => void): Room {
-    warn(`could not check that the copy will fit: ${describeError(cause)}`);
+    warn(`could not check that the clone will fit: ${describeError(cause)}`);
     return new Room([], false);
   }
 
@@ -118,7 +118,7 @@ export class Room {
         `at least ${megabytes(bytes, Math.ceil)} on the volume of "${path}", which has room for ${megabytes(freeBytes, Math.floor)}`,
     );
     return {
-      message: `the copy needs ${details.join(", and ")}; enlarge the volume or free space on it`,
+      message: `the clone needs ${details.join(", and ")}; enlarge the volume or free space on it`,
       isCertain: !this.isRough && volumes.some(({ type }) => storesFullSize(type)),
     };
   }

@@ -8,7 +8,7 @@ export interface Assistant {
   end(): Promise<void>;
 }
 
-export type ProgressStep = "checkpoint search" | "WAL transfer" | "rewind" | "rebuild";
+export type ProgressStep = "checkpoint search" | "WAL transfer" | "rewind" | "re-clone";
 
 export interface PrepareOptions {
   readonly pgdata: string;

@@ -257,7 +257,7 @@ async function copyDamagedPages(options: BaseBackup, error: unknown): Promise<vo
   if (!toolOutput.some((line) => line.includes("checksum error occurred"))) throw error;
   if (options.acceptsDamage !== true) throw new DamagedPagesError(toolOutput);
   options.warn(
-    `the source has damaged pages; retrying the copy with those pages included. Repair them on the source: ${damagedPages(toolOutput)}`,
+    `the source has damaged pages; retrying the clone with those pages included. Repair them on the source: ${damagedPages(toolOutput)}`,
   );
   // The failed run leaves its copy behind, without the WAL.
   emptyBackup(options);

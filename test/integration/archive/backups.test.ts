@@ -163,7 +163,7 @@ scenario(
     await writeSegment(cluster, primary, names(cluster), 10);
     const log = await watchLog(cluster, next);
     await succeed(cluster, primary, "reinit", next, "--yes", "--wait", "--timeout", "180");
-    assert.match(await log(), new RegExp(`could not copy from the clone command.*rebuilt from ${other}:`, "s"));
+    assert.match(await log(), new RegExp(`could not clone from the clone command.*rebuilt from ${other}:`, "s"));
     await waitForCopies(cluster, ["barman", "cdc"]);
     await switchOver(cluster, next);
     assert.deepEqual(await consume(cluster, next, "cdc"), numbers(8, 10));

@@ -84,7 +84,7 @@ scenario("a standby that the primary cannot serve is restarted, and then re-clon
   await removeSegments(cluster, primary, [primary], first.timeline);
   const log = await watchLog(cluster, stopped);
   cluster.node(stopped).startHost();
-  for (const step of [/cannot stream .*; restarting it/, /even after a restart; rebuilding/])
+  for (const step of [/cannot stream .*; restarting it/, /even after a restart; re-cloning/])
     await waitFor(String(step), async () => step.test(await log()), 2 * deadlineMs);
   await expectReplicated(cluster, primary, [stopped]);
 });

@@ -165,6 +165,6 @@ scenario("reinit does not stop a standby for a repository that hangs", async (cl
   const writer = openSync(info, "r+");
   rmSync(info);
   closeSync(writer);
-  assert.match(err, /cannot copy from the backup repository: .* has not answered/);
+  assert.match(err, /cannot clone from the backup repository: .* has not answered/);
   assert.equal(standby.postmasterPid(), pid);
 });

@@ -139,7 +139,7 @@ underLoad(
     }
     await ask(cluster, primary.name, "SELECT pg_replica.resume()");
     await settle(load, "none");
-    assert.doesNotMatch(readFileSync(late.logFile, "utf8"), /rebuilding from|rewinding from/);
+    assert.doesNotMatch(readFileSync(late.logFile, "utf8"), /re-cloning from|rewinding from/);
   },
 );
 

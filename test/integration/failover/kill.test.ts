@@ -151,7 +151,7 @@ underLoad("standbys stop following a crashed primary while the promotion is dela
   await configure(cluster, standbys, { "pg_replica.pre_promote": "" });
   await settle(load, "unreplicated");
   expectOnePromotion(before, await standing(cluster));
-  assert.doesNotMatch(await log(), /rewinding|rebuilding/);
+  assert.doesNotMatch(await log(), /rewinding|re-cloning/);
 });
 
 // Last: the next promotion would leave out the number of the timeline that this one begins.

@@ -147,7 +147,7 @@ scenario("each mistake is found without a reload, and no value is disclosed", as
     assert.equal(out.match(/holds no secret/g)?.length, 1, out);
   });
   await createFile("c", "stray", "", 0);
-  assert.match(await check("c"), /^warning .*cannot be copied.*"stray"/);
+  assert.match(await check("c"), /^warning .*cannot be cloned.*"stray"/);
   await rm(pathOf("c", "stray"));
   assert.equal(await check("c"), "");
 });

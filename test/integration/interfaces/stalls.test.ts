@@ -123,7 +123,7 @@ scenario(
     assert.equal(await replicaStatus(), 503);
     const outlook = failoverOutlook(await cluster.node(damaged).view());
     assert.deepEqual(outlook.ready && outlook.candidates, [sound]);
-    await waitFor("the re-clone", async () => /is still damaged .* rebuilding from/.test(await log()), deadlineMs);
+    await waitFor("the re-clone", async () => /is still damaged .* re-cloning from/.test(await log()), deadlineMs);
     await has(damaged, "on both disks");
     await waitFor("/replica to answer 200", async () => (await replicaStatus()) === 200, deadlineMs);
     // The re-clone took a base backup, which must not count as the new backup that ends the warning.

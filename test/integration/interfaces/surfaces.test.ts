@@ -144,7 +144,7 @@ scenario("a node is reloaded and re-cloned, and a scheduled switchover starts on
   assert.equal(refused.code, 2, refused.out);
   const unreadable = join(cluster.node(before.primary).pgdata, "nohup.out");
   await writeFile(unreadable, "found in advance", { mode: 0 });
-  assert.match((await pgReplica(cluster, standby, "reinit", asked, "--yes")).err, /cannot copy .*"nohup.out"/);
+  assert.match((await pgReplica(cluster, standby, "reinit", asked, "--yes")).err, /cannot clone .*"nohup.out"/);
   // An empty file is found only by the copy itself.
   await rm(unreadable);
   await writeFile(unreadable, "", { mode: 0 });
@@ -156,7 +156,7 @@ scenario("a node is reloaded and re-cloned, and a scheduled switchover starts on
   const copied = await pgReplica(cluster, standby, "reinit", asked, "--yes", "--wait");
   assert.equal(copied.code, 0, copied.err);
   await assert.rejects(stat(stray), /ENOENT/);
-  assert.match(await cluster.node(asked).logTail(1000), /an operator asked for a new copy of/);
+  assert.match(await cluster.node(asked).logTail(1000), /an operator asked for a re-clone (of|from)/);
   await cluster.waitForHealthy();
   await writeFile(stray, "a relation that no server has");
   assert.deepEqual(await send("/reinitialize", { from_leader: true }), [200, "reinitialize started"]);

@@ -180,7 +180,7 @@ test("a running database and its standby are adopted in place, and only after co
   await cluster.waitForHealthy();
   assert.equal((await expectIdentical(cluster, "kept")).size, 1000);
   await waitForText(() => b.logTail(1000), /following a under token/);
-  assert.doesNotMatch(await b.logTail(1000), /rebuilding|rewinding/);
+  assert.doesNotMatch(await b.logTail(1000), /re-cloning|rewinding/);
   const [settings] = await ask<{ level: string; waitsFor: string }>(
     cluster,
     "a",

@@ -109,9 +109,9 @@ it("keeps stray files and the node's data through a rewind, a refused copy and a
 
   await standby.stop();
   await standby.ask(primary, { method: "rebuild" });
-  await expectDataKept(/could not copy b.*Permission denied/s);
+  await expectDataKept(/could not clone b.*Permission denied/s);
   await standby.ask(primary, { method: "rebuild" });
-  await expectDataKept(/it cannot be copied: its server cannot read "/);
+  await expectDataKept(/it cannot be cloned: its server cannot read "/);
   await assert.rejects(runTrialBackup({ bindir }, primary.dsn, major, 0), /Permission denied/);
   await startsAndStreams(standby, primary);
 
@@ -131,11 +131,11 @@ it("deletes nothing while the source refuses the replication login or has no fre
     "CREATE ROLE monitor LOGIN IN ROLE pg_monitor; GRANT USAGE ON SCHEMA pg_replica TO monitor; GRANT SELECT ON pg_replica.token TO monitor",
   );
   await standby.ask(primary, { method: "rebuild", source: { node: primary.name, dsn: `${primary.dsn} user=monitor` } });
-  await expectDataKept(/it cannot be copied: .*(walsender|WAL sender)/);
+  await expectDataKept(/it cannot be cloned: .*(walsender|WAL sender)/);
   assert.equal(readRejoinNote(standby.stateDir)?.hasCopyFailed, true);
   await primary.query("SELECT pg_create_physical_replication_slot('s' || n) FROM generate_series(1, 10) AS n");
   await standby.ask(primary, { method: "rebuild" });
-  await expectDataKept(/it cannot be copied: all replication slots are in use/);
+  await expectDataKept(/it cannot be cloned: all replication slots are in use/);
   await primary.query("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots");
   await startsAndStreams(standby, primary);
 });

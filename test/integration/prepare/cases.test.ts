@@ -353,11 +353,11 @@ describe("prepare", () => {
     await source.query("CREATE TABLE ballast AS SELECT repeat(md5(n::text), 30) AS t FROM generate_series(1, 50000) n");
     assert.match(
       (await whyNoRoom(source.dsn, d)) ?? "",
-      /the copy needs at least \d+ MB on the volume of ".*d-disk\/d"/,
+      /the clone needs at least \d+ MB on the volume of ".*d-disk\/d"/,
     );
     await d.ask(source, { method: "rebuild" });
     const refused = await d.prepare();
-    assert.match(refused.text, /keeps its data: the copy needs at least \d+ MB on the volume of ".*d-disk\/d"/);
+    assert.match(refused.text, /keeps its data: the clone needs at least \d+ MB on the volume of ".*d-disk\/d"/);
     assert.equal(readRejoinNote(d.stateDir)?.hasCopyFailed, true);
     assert.deepEqual([refused.action, refused.steps], ["given-up", ["given-up"]]);
     await source.query("DROP TABLE ballast");
@@ -380,7 +380,7 @@ describe("prepare", () => {
     // Without data to start with, the node waits for space.
     disk.resize(30);
     const waited = await d.prepare({ sourceDeadlineMs: 1000 });
-    assert.match(waited.text, /failed: CLONE_NO_ROOM the copy needs/);
+    assert.match(waited.text, /failed: CLONE_NO_ROOM the clone needs/);
     assert.doesNotMatch(waited.text, /copying everything/);
     disk.resize(400);
     assert.equal((await d.prepare()).action, "rebuilt");

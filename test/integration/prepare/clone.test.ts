@@ -97,7 +97,7 @@ describe("clone", () => {
     await a.query(`CREATE TABLE ballast AS ${ballast}`);
     const { status, text } = await runDriver(input);
     assert.equal(status, 1);
-    assert.match(text, /CLONE_NO_ROOM the copy needs at least \d+ MB on the volume of ".*small\/data", .* 70 MB/);
+    assert.match(text, /CLONE_NO_ROOM the clone needs at least \d+ MB on the volume of ".*small\/data", .* 70 MB/);
     assert.deepEqual(readdirSync(input.pgdata), []);
     const identity = { node: "b", clusterId: "", systemIdentifier: "", major: 0 };
     const command = { text: "false", source: { node: "a", dsn: a.dsn }, ...identity };

@@ -57,7 +57,7 @@ try {
     log: (level, message) => console.error(`${level}: ${message}`),
     onProgress: (step) => {
       if (step === "rewind") rewinding();
-      else if (step === "rebuild") copying();
+      else if (step === "re-clone") copying();
     },
     onStep: (name) => {
       console.error(`step: ${name}`);

@@ -104,7 +104,7 @@ scenario("join runs a clone command and validates its result", async (cluster) =
 
   const fallback = await joinB(cluster, "--clone-command", "exit 1", "--clone-fallback");
   assert.equal(fallback.code, 0, fallback.text);
-  assert.match(fallback.text, /the clone command failed: .*; copying the primary with pg_basebackup instead/s);
+  assert.match(fallback.text, /the clone command failed: .*; cloning the primary with pg_basebackup instead/s);
   const over = await joinB(cluster, "--clone-command", "true", "--yes");
   assert.equal(over.code, 2, over.text);
   assert.match(over.text, /--clone-command requires an empty directory/);
@@ -123,7 +123,7 @@ scenario("join runs a clone command and validates its result", async (cluster) =
   const places = paths.map((line) => `echo "${line}" >> "$PG_REPLICA_TARGET/postgresql.conf"`).join("; ");
   const done = await joinB(cluster, "--clone-command", `${bare}; ${fetches}; ${target}; ${places}; ${seen}`);
   assert.equal(done.code, 0, done.text);
-  assert.match(done.text, /fetching the WAL segment [0-9A-F]{24} with the copy's restore_command/);
+  assert.match(done.text, /fetching the WAL segment [0-9A-F]{24} with the clone's restore_command/);
   assert.match(readFileSync(place("seen"), "utf8"), /^b a \d+ host=127\.0\.0\.1 port=/);
   b.startHost();
   await cluster.waitForHealthy(deadlineMs);

@@ -60,7 +60,7 @@ scenario("reinit refuses a copy that cannot fit, and the server keeps running", 
   truncateSync(huge, 15 * 2 ** 40);
   own(huge);
   const refused = await pgReplica(cluster, "a", "reinit", "b", "--yes").finally(() => rmSync(huge));
-  assert.match(refused.err, /cannot copy the primary: the copy needs at least \d+ MB on the volume of ".*\/b"/);
+  assert.match(refused.err, /cannot clone the primary: the clone needs at least \d+ MB on the volume of ".*\/b"/);
   assert.equal(cluster.node("b").postmasterPid(), pid);
 });
 

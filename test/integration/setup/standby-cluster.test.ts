@@ -53,9 +53,9 @@ withMachines("a standby cluster made by setup", () => {
     assert.match(await x.run(`${follow} --dry-run`), /first node of a new standby cluster/);
     // The first run fails after its copy, which the second keeps.
     const obstacle = "/etc/pg_replica/.node.env.tmp";
-    assert.match(await x.run(`mkdir -p ${obstacle}; ! ${follow}`), /copying/);
+    assert.match(await x.run(`mkdir -p ${obstacle}; ! ${follow}`), /cloning \S+ into/);
     const output = await x.run(`rmdir ${obstacle}; ${follow}`);
-    assert.doesNotMatch(output, /copying/);
+    assert.doesNotMatch(output, /cloning \S+ into/);
     assert.match(output, /Until this cluster is promoted, connect with.*on a node of each cluster/s);
     const token = tokenIn(output);
     assert.match(await y.run(`pg_replica setup --yes --follow ${token}`, refused), /token is from a standby cluster/);

@@ -13,7 +13,7 @@ export async function checkCloning(installation: Installation): Promise<Finding[
       warning(
         "copy",
         path,
-        `the data directory cannot be copied to another node: "${path}" ${cause}`,
+        `the data directory cannot be cloned to another node: "${path}" ${cause}`,
         "Correct this, or move it out of the data directory.",
       ),
     ),

@@ -13,7 +13,7 @@ const lowShare = 0.05;
 type Named = Pick<VolumeRecord, "id" | "path">;
 
 export function describeIncompleteSource(nodeName: string): string {
-  return `node "${nodeName}" lacks a volume, so its copy would be incomplete`;
+  return `node "${nodeName}" lacks a volume, so a clone of it would be incomplete`;
 }
 
 export function volumeName({ id }: Pick<Named, "id">): string {

@@ -33,7 +33,7 @@ export async function restore({ rejoin, intent, primary, layout }: RepositoryJob
       sourceDsn: primary.dsn,
       systemIdentifier: intent.systemIdentifier,
       spaces: { own: layout.tablespaces, others: join(pgdata, "pg_replica.spaces") },
-      onProgress: rejoin.progress("rebuild"),
+      onProgress: rejoin.progress("re-clone"),
       beforeWal: useWalVolume,
       log: (message) => rejoin.info(message),
     });

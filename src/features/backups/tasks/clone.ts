@@ -31,7 +31,7 @@ export interface RepositoryClone extends Omit<RestoreOptions, "tablespaces" | "p
   readonly log: (message: string) => void;
 }
 
-const cloneHint = "Take a new backup, or copy the primary.";
+const cloneHint = "Take a new backup, or clone the primary.";
 
 /** Leaves the newest backup on the primary's history, with the archived WAL since. Returns where replay begins. @throws BackupError */
 export async function cloneFromRepository(repository: Repository, options: RepositoryClone): Promise<bigint> {
@@ -100,7 +100,7 @@ async function fetchArchivedWal(repository: Repository, plan: RestorePlan, optio
   for (let isFirst = true; ; isFirst = false) {
     const { history, wal } = await survey(repository, options);
     const { timeline, database } = history;
-    if (timeline !== plan.timeline) throw new BackupError("backup-failed", "the primary changed during the copy");
+    if (timeline !== plan.timeline) throw new BackupError("backup-failed", "the primary changed during the clone");
     const localFiles = new Set(readdirSync(walDirectory));
     const { segmentBytes } = database;
     const range = { startLsn: parseLsn(plan.backup.startLsn), endLsn: wal.currentLsn, localEndLsn: null };

@@ -64,7 +64,7 @@ function addSetupOptions(setup: Command): void {
   setup
     .optionsGroup("Options for starting from a backup:")
     .addOption(
-      new Option("--from-repository", "with --join: copy the newest backup instead of the primary").conflicts([
+      new Option("--from-repository", "with --join: clone the newest backup instead of the primary").conflicts([
         "adopt",
         "witness",
         "maxRate",

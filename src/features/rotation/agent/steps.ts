@@ -98,7 +98,7 @@ async function untilAllDone(
   conclude: () => Promise<string | null> = async () => null,
 ): Promise<void> {
   const { gossip } = leaderOf(context);
-  // A node that is being rewound or copied is on its way.
+  // A node that is being rewound or re-cloned is on its way.
   const progress = () => [...gossip.values()].flatMap((heard) => heard.gossip.rejoinPercent ?? []).join() || null;
   const waitingAt = (node: string) =>
     ask(node).then(

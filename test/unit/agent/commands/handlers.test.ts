@@ -388,7 +388,7 @@ test("commands are rejected for a server that is being rewound or cloned", async
   const standby = state({ lastGranted: { token, holder: 2 }, promotions: [] });
   const { context: node } = context({ restarts, rebuilds, rejoining: true, state: standby });
   for (const command of ["restart", "reload", "reinit"] as const) {
-    await assert.rejects(runCommand(node, command, { node: "a" }), /the server of a is being rewound or copied/);
+    await assert.rejects(runCommand(node, command, { node: "a" }), /the server of a is being rewound or re-cloned/);
   }
   assert.deepEqual([restarts, rebuilds], [[], []]);
 });

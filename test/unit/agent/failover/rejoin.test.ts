@@ -264,7 +264,7 @@ test("after a copy has failed on a checksum, only a reinit copies that primary",
   node.clock.nowMs = 3_600_000;
   for (const method of ["restart", "rewind", "rebuild"] as const) await node.rejoin({ method });
   assert.deepEqual(node.steps, []);
-  assert.match(node.rejoiner.copyGuard.findings[0]?.problem ?? "", /instead of copying b, .* bad checksums/);
+  assert.match(node.rejoiner.copyGuard.findings[0]?.problem ?? "", /instead of cloning b, .* bad checksums/);
   node.rejoiner.rebuildAsked = true;
   await node.rejoin({ method: "rebuild" });
   assert.equal(node.intent?.isRequested, true);
@@ -323,9 +323,9 @@ for (const [behavior, method, wasGivenUp, whyNotCopyable, steps] of [
 }
 
 for (const [when, nowMs, whyNotCopyable, steps] of [
-  ["is not repeated while the copy cannot succeed", 299_999, "the copy needs at least 90 MB", []],
+  ["is not repeated while the copy cannot succeed", 299_999, "the clone needs at least 90 MB", []],
   ["is repeated once the copy can succeed", 10_000, null, stopping],
-  ["is repeated after five minutes in any case", 300_000, "the copy needs at least 90 MB", stopping],
+  ["is repeated after five minutes in any case", 300_000, "the clone needs at least 90 MB", stopping],
 ] as const) {
   test(`a rewind whose fallback to a re-clone has failed ${when}`, async () => {
     const node = new FormerPrimary({ wasGivenUp: true, hasCopyFailed: true });
@@ -339,8 +339,8 @@ for (const [when, nowMs, whyNotCopyable, steps] of [
 test("a copy that does not fit is checked every 5 s, and logged once although the sizes change", async () => {
   const node = new FormerPrimary({ wasGivenUp: true });
   for (const [nowMs, whyNotCopyable, steps] of [
-    [10_000, "the copy needs at least 90 MB", []],
-    [15_000, "the copy needs at least 95 MB", []],
+    [10_000, "the clone needs at least 90 MB", []],
+    [15_000, "the clone needs at least 95 MB", []],
     [19_999, null, []],
     [20_000, null, stopping],
   ] as const) {
@@ -349,7 +349,7 @@ test("a copy that does not fit is checked every 5 s, and logged once although th
     await node.rejoin({ method: "rebuild" });
     assert.deepEqual(node.steps, steps);
   }
-  assert.equal(node.log.lines.filter((line) => line.includes("the copy needs")).length, 1);
+  assert.equal(node.log.lines.filter((line) => line.includes("the clone needs")).length, 1);
 });
 
 test("a node whose disk is too full to request the rejoin remains a candidate", async () => {

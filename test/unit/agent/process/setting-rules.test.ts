@@ -92,7 +92,7 @@ test("each mistake is reported with its setting and a fix", () => {
     [unlimited, "warning", "max_slot_wal_keep_size", /can fill this node's disk/],
     [{ fsync: "off" }, "warning", "fsync", /power failure/],
     [{ default_transaction_read_only: "on" }, "warning", "default_transaction_read_only", /clients cannot write/],
-    [{ full_page_writes: "off" }, "warning", "full_page_writes", /need a full copy/],
+    [{ full_page_writes: "off" }, "warning", "full_page_writes", /need a re-clone/],
     [{ recovery_end_command: "sleep 600" }, "warning", "recovery_end_command", /promotion waits/],
   ];
   for (const [settings, level, setting, problem] of mistakes) {

@@ -144,7 +144,7 @@ describe("the standby leader", () => {
         "is not copied from an upstream that has no primary",
         { e1: demoted(longer) },
         { wantsCopy: true },
-        "wait: the upstream has no writable primary to copy",
+        "wait: the upstream has no writable primary to clone",
       ],
     ],
     planFor,

@@ -64,7 +64,7 @@ test("a clone names its missing includes, and finishes without another copy once
   const run = () => clone({ pgdata, bindir: "", sourceDsn: "", fill, onLeftSettings, checkClone: requireIncludes });
 
   await assert.rejects(run(), {
-    message: `the copied configuration includes "${root}/tuning.conf" (file "${main}" line 1), "${pgdata}/conf.d" (file "${main}" line 4), which could not be found on this machine`,
+    message: `the cloned configuration includes "${root}/tuning.conf" (file "${main}" line 1), "${pgdata}/conf.d" (file "${main}" line 4), which could not be found on this machine`,
     hint: /remove the include.*repeat this command/,
     exitCode: 2,
   });

@@ -116,7 +116,7 @@ test("the advice follows an agent's data, and its words only if it is an older r
   assert.match(unreachable({ connectionFailure: "it does not know the cluster secret" }), lockout);
 });
 
-test("reinit is advised for a server that does not start, but only if there is a primary to copy", () => {
+test("reinit is advised for a server that does not start, but only if there is a primary to clone", () => {
   const stopped = { role: "stopped", state: "stopped" } as const;
   assert.match(fix("b", { b: stopped }), /config check.*"pg_replica reinit b"/);
   assert.doesNotMatch(fix("b", { a: dead, b: stopped }), /reinit/);

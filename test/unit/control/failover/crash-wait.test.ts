@@ -220,7 +220,7 @@ test("a primary that has reported its position is ranked instead of awaited", ()
   assert.match(decide({ ownLsn: "0/280" }), promotedAtOnce);
 });
 
-test("a primary that is being rewound or copied is not awaited", () => {
+test("a primary that is being rewound or re-cloned is not awaited", () => {
   assert.match(decide({ reported: { state: "rejoining" } }), /^Promoting node b\b.*which cannot be promoted again/);
 });
 

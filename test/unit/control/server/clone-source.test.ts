@@ -74,7 +74,7 @@ function whyNot(requested: string, changes: Record<string, Partial<MemberView>> 
 
 test("a keyword, the primary or another streaming standby can be requested as the source", () => {
   for (const requested of ["primary", "standby", "command", "a", "b"]) assert.equal(whyNot(requested), null, requested);
-  assert.equal(whyNot("c"), 'node "c" cannot be copied from itself');
+  assert.equal(whyNot("c"), 'node "c" cannot be cloned from itself');
   assert.equal(whyNot("d"), 'node "d" does not exist');
 });
 
