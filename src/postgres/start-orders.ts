@@ -9,19 +9,19 @@ export interface RejoinIntent {
   readonly candidates?: ReadonlyArray<{ readonly node: string; readonly dsn: string }>;
   /** A restart has `unpromotedOn`. Before 0.7.0 it was written as a rewind with that field, which has the same effect. */
   readonly method: "restart" | "rewind" | "rebuild";
-  /** True if the source's markers are another cluster's. A standby can then be the source of a full copy. */
+  /** True if the source's markers are another cluster's. A standby can then be the source of a re-clone. */
   readonly inStandbyCluster?: boolean;
   /** Identifies the run of the source whose WAL was compared. No other may replace intact data. */
   readonly sourceStartedAt?: string;
   /** True if an operator has agreed to replace this node's data. Only then are pages with bad checksums copied. */
   readonly isRequested?: boolean;
-  /** True if the other standbys may be re-cloned at this moment, so that a rewind must not simply turn into a copy. */
+  /** True if the other standbys may be re-cloned at this moment, so that this one must not simply fall back from a rewind. */
   readonly copyNeedsTurn?: boolean;
   /** The argument of `reinit --source`. */
   readonly cloneSource?: string;
-  /** The other data nodes in this node's site, which a full copy prefers. */
+  /** The other data nodes in this node's site, which a re-clone prefers. */
   readonly nearby?: readonly string[];
-  /** The standbys with a recorded difference, which are copied only if `cloneSource` names them. */
+  /** The standbys with a recorded difference, which are cloned only if `cloneSource` names them. */
   readonly suspects?: readonly string[];
   /** This field and the next are passed to the clone command. Version 0.1.0 wrote neither. */
   readonly node?: string;
@@ -54,7 +54,7 @@ export const adoptionFile = "adopted";
 /** In the state directory. Not empty while the primary restarts in place. */
 export const restartNoteFile = "restart.json";
 
-/** In the state directory of a node without usable data. It names the source whose copy has failed on a checksum. */
+/** In the state directory of a node without usable data. It names the source whose clone has failed on a checksum. */
 export const damagedSourceFile = "rejoin.damaged";
 
 /** In the state directory. The operator agrees to copy that source's damaged pages. */

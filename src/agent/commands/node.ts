@@ -16,7 +16,7 @@ import { requireRestartable } from "./preflight.js";
 const reinitArgs = v.object({ node: nodeArg, source: checkedByHandler<string>() });
 type ReinitArgs = v.InferOutput<typeof reinitArgs>;
 
-/** Replaces a standby's data with a new copy of the primary. */
+/** Re-clones a standby. */
 export const reinit = command({
   args: reinitArgs,
   result: v.string(),
@@ -60,7 +60,7 @@ async function reinitNode(context: CommandContext, args: ReinitArgs): Promise<st
   return `node "${member.name}" is stopping and will be cloned from ${from}`;
 }
 
-/** The standby leader copies the upstream's primary, and any other node copies the leader. */
+/** The standby leader clones the upstream's primary, and any other node clones the leader. */
 async function reinitInStandbyCluster(context: CommandContext, member: Member, args: ReinitArgs): Promise<string> {
   const { leader, upstream } = context.state().standby ?? {};
   if (args.source !== undefined) {
@@ -133,7 +133,7 @@ async function requireCloneSource(context: CommandContext, node: string, source:
   throw new CommandError("not-copyable", `pg_replica.clone_command is not set on node "${node}"`, hint);
 }
 
-/** The caller asks the primary, and a clone command cannot be tried without making the copy. */
+/** The caller asks the primary, and a clone command cannot be tried without running it. */
 async function whyNoAnswer(context: CommandContext, node: string, source: string): Promise<string | null> {
   const { members } = context.view();
   if (source === "primary" || source === "command") return null;

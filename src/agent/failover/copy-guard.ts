@@ -60,7 +60,7 @@ export class CopyGuard {
     return suspicion === null;
   }
 
-  /** Announces that this node needs a copy. Returns true if it may begin. */
+  /** Announces that this node needs a re-clone. Returns true if it may begin. */
   takeTurn(source: string): boolean {
     const { clock, state, selfName } = this.#options;
     this.#wantedSinceMs ??= clock.now();
@@ -70,12 +70,12 @@ export class CopyGuard {
     return isTurn;
   }
 
-  /** True if a copy could begin without an announcement. */
+  /** True if a re-clone could begin without an announcement. */
   isTurnFree(source: string): boolean {
     return isTurnToReclone(this.#input(source), 0);
   }
 
-  /** Call this if the copy cannot begin for another reason, so that no standby waits for it. */
+  /** Call this if the re-clone cannot begin for another reason, so that no standby waits for it. */
   withdraw(): void {
     this.#wantedSinceMs = null;
   }

@@ -396,7 +396,7 @@ export class Reconciler {
     return this.#again || this.#hasNewState;
   }
 
-  // Stops, restarts and new copies
+  // Stops, restarts and re-clones
 
   /** Called when a fast shutdown begins, whoever requested it. */
   serverStopping(): void {

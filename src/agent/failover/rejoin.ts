@@ -38,7 +38,7 @@ import { keepLostWal } from "./diverged-wal.js";
 export interface RejoinerOptions extends CopyGuardOptions {
   readonly server: Pick<LocalServer, "countCommits" | "divergedWal" | "unflushedToken">;
   readonly network: Pick<Network, "whyNoConnection" | "whyNoPrimary" | "whyNotCopyable">;
-  /** True if the rejoin that `prepare` abandoned got as far as a full copy. */
+  /** True if the rejoin that `prepare` abandoned got as far as a re-clone. */
   readonly hasCopyFailed?: boolean;
   readonly volumes?: Pick<VolumeMonitor, "whyNoRejoin">;
   readonly record: NodeRecord;
@@ -59,7 +59,7 @@ const countMs = 10_000;
 const connectMs = 5000;
 /** Interval between checks of the source. A shorter one would fill its log with rejected logins. */
 const checkSourceAgainMs = 1000;
-/** Interval between checks of whether a failed copy could now succeed. Each reads the directories of both nodes. */
+/** Interval between checks of whether a failed re-clone could now succeed. Each reads the directories of both nodes. */
 const checkCopyAgainMs = 5000;
 /**
  * For this long after the agent's start, an obstacle is not logged as a warning. It may only mean that the gossip about
@@ -104,7 +104,7 @@ export class Rejoiner {
 
     // Nothing may be awaited from here until `isStarting` is set.
     if (isSuperseded(this.#input(action))) return;
-    // Another standby may have begun its copy during the count.
+    // Another standby may have begun its re-clone during the count.
     if (checks.includes("turn") && !this.copyGuard.takeTurn(source)) return;
     const terms = {
       ...(isRequested(input) && { isRequested: true }),

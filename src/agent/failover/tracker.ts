@@ -145,7 +145,7 @@ export class Tracker {
     if (stage.kind === "detached") return this.#advance(access, action, stage);
     if (serverMonitor.isStreaming || seen.waitsForArchive) stage.activeAtMs = this.#options.clock.now();
     const { standby } = this.#options.state();
-    // A copy that needed WAL from its source to become consistent can finish its rejoin only now.
+    // A clone that needed WAL from its source to become consistent can finish its rejoin only now.
     const hasRejoined = standby !== undefined && seen.reachable && record.rejoinUnder(null) !== null;
     const stall = stage.source && judgeTracked(serverMonitor.sample, this.#options.clock.now() - stage.activeAtMs);
     this.#isStuckAtSwitchPoint = stall === "switch-point";

@@ -176,7 +176,7 @@ export class SlotKeeper {
       const reported = gossipTable.isAlive(id) ? gossip.get(id)?.gossip : undefined;
       // A standby that has only lost its connection still has readers.
       const isDown = isAway && (reported === undefined || reported.role === "stopped");
-      // Excludes a rejoining node, whose copy may be using the slot. Gossip can be one lease old.
+      // Excludes a rejoining node, whose re-clone may be using the slot. Gossip can be one lease old.
       const noReceiverForMs = isAway && reported?.state === "in recovery" ? 2 * state().leaseMs : undefined;
       // An absent member's slot is not touched, so that idle_replication_slot_timeout applies to it.
       const confirmedLsn = gossipTable.isAlive(id) ? this.#confirmedLsn(id, token) : null;

@@ -38,9 +38,9 @@ export interface Situation {
   readonly state: ControlState;
   readonly token: Token;
   readonly pointedAt: Token | null;
-  /** Null for a copy that needs more WAL to become consistent. */
+  /** Null for a clone that needs more WAL to become consistent. */
   readonly end: WalPoint | null;
-  /** True if an operator has asked for a new copy. */
+  /** True if an operator has asked for a re-clone. */
   readonly wantsCopy: boolean;
   /** True if the receiver kept waiting at the end of a timeline, as it does when the server aims for an abandoned one. */
   readonly isStuckAtSwitchPoint: boolean;
@@ -146,7 +146,7 @@ function isDiscardable({ state, pointedAt }: Situation, parting: Parting, source
   return state.standby === undefined || mayDiscard(state.standby, pointedAt, parting, source);
 }
 
-/** Every rewind and copy is planned here, so that none discards WAL unchecked. */
+/** Every rewind and re-clone is planned here, so that none discards WAL unchecked. */
 function planOf(
   situation: Situation,
   { verdict, parting }: Judged,

@@ -163,7 +163,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
     terminal.print(`would do: clone ${source.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
     return;
   }
-  // An interrupted run may have copied an earlier primary.
+  // An interrupted run may have cloned an earlier primary.
   const isNewClone = flags.cloneCommand === undefined && !fill && !isHalfClone(flags.pgdata);
   terminal.note(`cloning ${source.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
   let primarySettings: ReadonlyMap<string, string> = new Map();
@@ -217,7 +217,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
   terminal.print(nextSteps(flags, bindir));
 }
 
-/** A standby in the new node's site spares the link between sites. A run that follows a failed one copies the primary. */
+/** A standby in the new node's site spares the link between sites. A run that follows a failed one clones the primary. */
 async function nearbyStandby(flags: JoinFlags, info: ClusterInfo, terminal: Terminal): Promise<ClusterInfo["primary"]> {
   if (!flags.site || flags.cloneCommand !== undefined || flags.fromRepository) return null;
   const nearby = info.members.filter(({ site, name }) => site === flags.site && name !== flags.nodeId);

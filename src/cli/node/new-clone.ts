@@ -1,4 +1,4 @@
-/** Steps that apply to any node made from a copy of another server. */
+/** Steps that apply to any node that was cloned from another server. */
 import { writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { lowLimits } from "../../postgres/config/standby-limits.js";
 import { CliError } from "../errors.js";

@@ -1,4 +1,4 @@
-/** `init --upstream`: creates the first node of a standby cluster from a copy of the upstream. */
+/** `init --upstream`: creates the first node of a standby cluster from a clone of the upstream. */
 
 import { createHash } from "node:crypto";
 import { chmodSync, existsSync } from "node:fs";
@@ -32,7 +32,7 @@ export type StandbyInitFlags = NodeFlags &
   UpstreamFlags & {
     readonly cloneCommand?: string;
     readonly maxRate?: number;
-    /** Lets `setup` add the configuration files that the copy lacks. It also continues with its own finished copy. */
+    /** Lets `setup` add the configuration files that the clone lacks. It also continues with its own finished clone. */
     readonly afterClone?: () => Promise<void>;
   };
 
@@ -60,7 +60,7 @@ export async function initStandbyCluster(
   const rules = await hbaLines(flags);
   const source = upstream.dsn === null ? null : await findPrimary(upstream.dsn, major);
   if (isCloned && readControlFile(pgdata).systemIdentifier !== source?.systemIdentifier) await requireEmpty(flags);
-  // The copy checks again, and gives the warnings then.
+  // The clone checks again, and gives the warnings then.
   const log = (message: string) => (flags.dryRun === true ? terminal.note(message) : undefined);
   if (!isCloned) await requireRoomToClone({ pgdata, sourceDsn: source?.dsn ?? "", command: cloneCommand, log });
   const what = cloneCommand === undefined ? `clone ${source?.name}` : "run the clone command";
@@ -152,7 +152,7 @@ async function findPrimary(dsn: string, major: number): Promise<RemoteServer> {
   return primary;
 }
 
-/** Retains the upstream's WAL from before the copy, and releases it again if the copy fails. */
+/** Retains the upstream's WAL from before the clone, and releases it again if the clone fails. */
 async function withSlot<T>(source: RemoteServer | null, slot: string, work: () => Promise<T>): Promise<T> {
   const isNew = source !== null && (await keepSlot(source.dsn, slot, null));
   try {

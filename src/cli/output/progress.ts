@@ -1,4 +1,4 @@
-/** Shows the progress of a copy: a bar on a terminal, otherwise one line for every 10%. */
+/** Shows the progress of a transfer: a bar on a terminal, otherwise one line for every 10%. */
 import cliProgress from "cli-progress";
 import { formatBytes } from "./formats.js";
 import type { Terminal } from "./terminal.js";

@@ -13,7 +13,7 @@ interface NodePaths {
 }
 
 const retryMs = 250;
-/** The service manager then tries again. Without a limit, the clone's boot would never finish. */
+/** The service manager then tries again. Without a limit, the machine's boot would never finish. */
 const waitLimitMs = 30_000;
 
 /** The wait ends by itself if the node's address appears, or an operator confirms the move. @throws CliError */

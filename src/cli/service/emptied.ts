@@ -1,4 +1,4 @@
-/** The first step of `prepare`: a member whose data directory was emptied finds its cluster and requests a new copy. */
+/** The first step of `prepare`: a member whose data directory was emptied finds its cluster and requests a re-clone. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -30,7 +30,7 @@ const waitLimitMs = 60_000;
 const leftoverHint =
   "Move those files aside. If you have kept the old data directory, point its links at their new place.";
 
-/** Returns true if a copy was requested, or false if the directory has data. @throws CliError, PrepareError */
+/** Returns true if a re-clone was requested, or false if the directory has data. @throws CliError, PrepareError */
 export async function requestRecloneIfEmptied(node: Node, terminal: Terminal): Promise<boolean> {
   if (!isEmptied(node)) return false;
   await requireMounts(node);

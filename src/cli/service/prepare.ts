@@ -1,4 +1,4 @@
-/** `prepare`: performs any pending rewind or copy of the data directory before the server starts. */
+/** `prepare`: performs any pending rewind or re-clone of the data directory before the server starts. */
 
 import { existsSync, lstatSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -254,7 +254,7 @@ class Preparation implements Record<StartStep, () => unknown> {
   }
 }
 
-/** A node that has missed an upgrade copies the primary with the new version's programs. @throws UpgradeError */
+/** A node that has missed an upgrade clones the primary with the new version's programs. @throws UpgradeError */
 function binariesForRejoin(pgdata: string, stateDir: string, bindir: string): string {
   const major = existsSync(join(stateDir, "rejoin.json")) ? readIntent(stateDir)?.major : undefined;
   if (major === undefined || major === Number.parseInt(serverVersion(bindir) ?? "", 10)) return bindir;
@@ -334,7 +334,7 @@ async function waitWhileHeld(pgdata: string, stateDir: string, warn: (text: stri
 export function requireWalVolume(pgdata: string, stateDir: string, isSeparate: boolean): void {
   const path = join(pgdata, "pg_wal");
   if (!isSeparate && lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return;
-  // A restored backup gets its WAL from the archive, and a full copy needs none.
+  // A restored backup gets its WAL from the archive, and a re-clone needs none.
   if (!existsSync(join(pgdata, "PG_VERSION")) || existsSync(join(pgdata, "backup_label"))) return;
   if (readPhase(stateDir) !== null || readIntent(stateDir)?.method === "rebuild") return;
   if (existsSync(path) && readdirSync(path).some(isSegmentName)) return;

@@ -38,7 +38,7 @@ export class VoteOnlyAgent implements Assistant {
 
   constructor(options: VoteOnlyAgentOptions) {
     this.#options = options;
-    // Secrets and certificates may be replaced during a long copy.
+    // Secrets and certificates may be replaced during a long re-clone.
     const reload = () => this.#voter?.signal("SIGHUP");
     process.on("SIGHUP", reload);
     this.finished = this.#run().finally(() => process.off("SIGHUP", reload));

@@ -109,7 +109,7 @@ export function wayOutOfStoppedServer({ name, state, held }: MemberView, view: N
   if (held !== undefined) return `${log}.`;
   if (state !== "stopped" && state !== "unreachable") return `${log}.`;
   const check = `${log}, and run "pg_replica config check" there.`;
-  // Without a node to copy, these files may be the only ones with the last commits.
+  // Without a node to clone, these files may be the only ones with the last commits.
   return leadingMember(view) === undefined
     ? check
     : `${check} If its files are damaged, run "pg_replica reinit ${name}".`;

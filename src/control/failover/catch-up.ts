@@ -12,7 +12,7 @@ export interface CatchUpInput {
   readonly gossip: HeardGossip;
   readonly selfId: NodeId;
   readonly node: NodeTokens;
-  /** False if the data is another database's or incomplete, or an operator has asked for a copy. */
+  /** False if the data is another database's or incomplete, or an operator has asked for a re-clone. */
   readonly mayRewind: boolean;
 }
 

@@ -91,11 +91,11 @@ export interface NodeInput {
    * that the promoted server has exited. `ledForMs` is how long this node has had a leader without interruption.
    */
   readonly promotedElsewhere?: { readonly ledForMs: Millis } | null;
-  /** An operator wants this standby copied from its primary again. */
+  /** An operator wants this standby re-cloned from its primary. */
   readonly rebuildAsked?: boolean;
   /** The volume that this node lacks, if that rules out its promotion. */
   readonly whyIncomplete?: string | null;
-  /** The damage to this standby's data that a new copy would repair. */
+  /** The damage to this standby's data that a re-clone would repair. */
   readonly whyReclone?: string | null;
   /** True if this standby's replay is paused for a setting, and the other nodes can spare it for a restart. */
   readonly isTurnToRestart?: boolean;

@@ -117,7 +117,7 @@ export function openTimeoutStartMs(input: LeaderInput): Millis {
 export function isAwaitingRejoins(input: LeaderInput): boolean {
   const holder = currentHolder(input.state);
   if (holder === null || !isActive(input, holder)) return false;
-  // The holder needs no standby to write its marker, so a copy cannot explain that delay. Its storage may hang, and the
+  // The holder needs no standby to write its marker, so a re-clone cannot explain that delay. Its storage may hang, and the
   // standbys would then wait for it as well.
   if (!isMarked(input.state)) return false;
   const isAwaited = ({ id }: Member) =>

@@ -358,7 +358,7 @@ function whileRejectingConnections(input: NodeInput, token: Token, primary: Memb
   }
   if (server.inRecovery === true) return joinPrimary(input, token, primary, timeline);
   if (!server.replayDone) return silent;
-  // An unfinished rejoin can only be completed from the primary that it began with, so copy the data again.
+  // An unfinished rejoin can only be completed from the primary that it began with, so re-clone the node.
   const method = server.rejoining === true ? "rebuild" : "rewind";
   const text = `the local server does not accept connections and has no more WAL: ${method} from ${primary.name}`;
   return { type: "rejoin", token, primary, method, timeline, text };

@@ -53,7 +53,7 @@ export function isRejoining({ gossip }: Pick<LeaderInput, "gossip">, id: NodeId)
   return gossip.get(id)?.gossip.state === "rejoining";
 }
 
-/** Whether the node can be neither followed nor promoted, because it is being copied or its server has crashed. */
+/** Whether the node can be neither followed nor promoted, because it is being re-cloned or its server has crashed. */
 export function onlyVotes(input: Pick<LeaderInput, "gossip">, id: NodeId): boolean {
   return isRejoining(input, id) || input.gossip.get(id)?.gossip.state === "stopped";
 }

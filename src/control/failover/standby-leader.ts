@@ -13,7 +13,7 @@ import type { LeaderAction, LeaderInput } from "./decisions.js";
 
 type Input = Pick<LeaderInput, "state" | "gossip" | "now">;
 
-/** Covers the start of a server after a rewind or copy. */
+/** Covers the start of a server after a rewind or re-clone. */
 const afterRejoinMs = 30_000;
 /** How long a new leader has to compare its WAL with the upstream's and connect. */
 const connectMs = 10_000;

@@ -182,7 +182,7 @@ export interface CoreGossip {
   readonly doubtsAddress?: true;
   /** From a primary that nobody can connect to: the members whose servers it connects to. */
   readonly unreachable?: { readonly token: Token; readonly reaches: readonly NodeId[] };
-  /** The progress of a rewind or copy; absent if there is none or it is unknown. */
+  /** The progress of a rewind or re-clone; absent if there is none or it is unknown. */
   readonly rejoinPercent?: number;
   /** The recipient's last position as known to the sender. It is sent to a member that has just connected. */
   readonly youReached?: Reached;

@@ -27,7 +27,7 @@ export interface Heard {
   readonly lag?: LagHistory | undefined;
   /** When the member last reported a replay position, by the receiver's clock. */
   readonly positionAtMs?: Millis | undefined;
-  /** When the member last reported a rewind or copy in progress, by the receiver's clock. */
+  /** When the member last reported a rewind or re-clone in progress, by the receiver's clock. */
   readonly rejoiningAtMs?: Millis | undefined;
   /** When the member last reported a `promotionWait`, on the receiver's clock, and for which token. */
   readonly lastPromotionWait?: { readonly token: Token; readonly atMs: Millis } | undefined;

@@ -1,7 +1,7 @@
 /** What `prepare` does before a start of the server, and in which order. The command and the simulator carry out the steps. */
 
 export type StartStep =
-  /** Find the server's programs, and request a copy if the data directory was emptied. */
+  /** Find the server's programs, and request a re-clone if the data directory was emptied. */
   | "locate"
   /** Repair and read the configuration, which may name another state directory. */
   | "configure"

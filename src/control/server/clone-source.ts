@@ -1,4 +1,4 @@
-/** Where a node gets a full copy from. */
+/** Where a node is cloned from. */
 
 import { hasRepository } from "../features.js";
 import type { Lsn } from "../values/lsn.js";
@@ -18,9 +18,9 @@ export interface CloneRequest {
   readonly hasCommand: boolean;
   /** pg_replica.clone_from is "standby". */
   readonly prefersStandby: boolean;
-  /** Null without backups. It is preferred if pg_replica.clone_from names it, and begun if a copy from it was interrupted. */
+  /** Null without backups. It is preferred if pg_replica.clone_from names it, and begun if a clone from it was interrupted. */
   readonly repository?: { readonly isPreferred: boolean; readonly isBegun: boolean } | null;
-  /** The previous copy or rewind did not bring the node back, or its data is already deleted. */
+  /** The previous re-clone or rewind did not bring the node back, or its data is already deleted. */
   readonly isRetry: boolean;
   readonly primary: string;
   /** The other data nodes in this node's site. */

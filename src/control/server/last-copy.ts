@@ -17,12 +17,12 @@ export interface RecloneInput {
   readonly now: Millis;
   readonly selfId: NodeId;
   readonly selfName: string;
-  /** The name of the server that would be copied. */
+  /** The name of the server that would be cloned. */
   readonly source: string;
 }
 
 export type Suspicion =
-  /** This node's last copy of the source failed on a checksum. */
+  /** This node's last clone of the source failed on a checksum. */
   | { readonly cause: "pages" }
   /** The source sends this node damaged WAL. With "shared-wal", another standby has received damaged WAL too. */
   | { readonly cause: "wal" | "shared-wal" }
@@ -82,7 +82,7 @@ export function suspicionFinding(
   }
 }
 
-/** For a node that has no data to keep, and whose copy has failed on a checksum. */
+/** For a node that has no data to keep, and whose clone has failed on a checksum. */
 export function damagedSourceFinding(source: string, selfName: string): Finding {
   const problem = `it has no usable data, and does not clone ${source}, which has pages with bad checksums`;
   const fix = `This node's log names the pages. Switch over to a sound standby and re-clone ${source}, or repair the pages and restart this node. To copy them as they are, run "pg_replica reinit ${selfName}".`;
@@ -90,8 +90,8 @@ export function damagedSourceFinding(source: string, selfName: string): Finding 
 }
 
 /**
- * True if another standby keeps its data during this node's copy, or if no other standby is running. Standbys that all need
- * a copy announce that in their gossip, and the one with the highest ID goes last.
+ * True if another standby keeps its data during this node's re-clone, or if no other standby is running. Standbys that all need
+ * a re-clone announce that in their gossip, and the one with the highest ID goes last.
  * @param announcedForMs how long this node has gossiped `wantsCopy`
  */
 export function isTurnToReclone(input: RecloneInput, announcedForMs: Millis): boolean {

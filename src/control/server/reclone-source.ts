@@ -1,4 +1,4 @@
-/** Decides from another member's view whether a node whose data directory was emptied may copy the cluster. */
+/** Decides from another member's view whether a node whose data directory was emptied may clone the cluster. */
 
 import type { Token } from "../values/token.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
@@ -30,11 +30,11 @@ export function judgeReclone(
     return wait("the cluster has no primary to clone");
   }
   if (!view.members.some(({ name }) => name === node.name)) return { kind: "removed" };
-  // The copy would replace this node's tablespaces, which may be the last to have that data.
+  // The clone would replace this node's tablespaces, which may be the last to have that data.
   if (source.facts?.lacksVolume) {
     return wait(describeIncompleteSource(source.name));
   }
-  // The copy would have the primary's wrong rows without the record of them, and would then outvote a correct standby.
+  // The clone would have the primary's wrong rows without the record of them, and would then outvote a correct standby.
   const isCorrectStandby = ({ name, role, facts }: MemberView) =>
     role === "standby" && name !== node.name && !facts?.differs;
   if (source.facts?.differs && view.members.some(isCorrectStandby)) {

@@ -111,7 +111,7 @@ export function isAsCompared(compared: RemoteServer, now: RemoteServer | null): 
   return now?.inRecovery === compared.inRecovery && now.history.timeline === compared.history.timeline;
 }
 
-/** Returns why no node may be replaced by a copy of the standby leader, or null. It may hold the only copy of a commit. */
+/** Returns why no node may be re-cloned from the standby leader, or null. It may hold the only copy of a commit. */
 export function whyLeaderNotClonable({ standby }: ControlState, name: string, point: WalPoint): string | null {
   const lacksWal = standby?.handedOver !== undefined && comparePoints(point, standby.handedOver) < 0;
   return lacksWal ? `the standby leader ${name} lacks WAL that this cluster wrote before its demotion` : null;

@@ -30,7 +30,7 @@ const flags = {
   hasDamagedWal: ({ check, blocks }) => check === "replay" && blocks.includes("reads"),
   /** `pg_replica compare` has found that its data may be wrong. */
   differs: ({ check }) => check === "compare",
-  /** A copy of this node would be incomplete, and would then count as intact. */
+  /** A clone of this node would be incomplete, and would then count as intact. */
   lacksVolume: ({ check, level }) => check === "volume" && level === "error",
   /** After a crash of its server, an election would not wait for its last commits. */
   cannotHandOverWal: ({ check }) => check === "crash",

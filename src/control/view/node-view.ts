@@ -54,7 +54,7 @@ export interface NodeView {
     readonly startupLsn?: Lsn;
     /** When the server's shutdown last advanced, by this agent's monotonic clock. */
     readonly shutdownAdvancedAtMs?: Millis;
-    /** Present if a rewind or copy was given up just before this start of the server. */
+    /** Present if a rewind or re-clone was given up just before this start of the server. */
     readonly rejoinGivenUp?: boolean;
     readonly pendingRestart: boolean;
     readonly replayPaused: boolean;

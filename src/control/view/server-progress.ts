@@ -1,4 +1,4 @@
-/** Tells from a node's successive views when its server last got further with a shutdown, a copy or the replay after a start. */
+/** Tells from a node's successive views when its server last got further with a shutdown, a re-clone or the replay after a start. */
 import type { Millis } from "../../raft/types.js";
 import { compareLsn, type Lsn } from "../values/lsn.js";
 import type { NodeView } from "./node-view.js";

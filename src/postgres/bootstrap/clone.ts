@@ -1,7 +1,7 @@
 /**
- * Copies the primary into an empty directory for `pg_replica join`, so that an incomplete copy is always recognizable.
+ * Clones the primary into an empty directory for `pg_replica join`, so that an incomplete clone is always recognizable.
  *
- * The copy is made in `PGDATA/pg_replica/staging` and moved into place when complete. `PG_VERSION` moves last, because
+ * The clone is made in `PGDATA/pg_replica/staging` and moved into place when complete. `PG_VERSION` moves last, because
  * PostgreSQL does not start without it. The journal marks the directory as ours and records progress.
  */
 
@@ -43,15 +43,15 @@ export interface CloneOptions {
   readonly log?: (message: string) => void;
   /** Kilobytes per second, or 0 for no limit. */
   readonly maxRateKb?: number | undefined;
-  /** Restores the copy with a command instead of pg_basebackup. */
+  /** Restores the clone with a command instead of pg_basebackup. */
   readonly command?: CloneCommand;
-  /** Makes the copy instead of pg_basebackup, continuing with what an interrupted run has left in the directory. */
+  /** Makes the clone instead of pg_basebackup, continuing with what an interrupted run has left in the directory. */
   readonly fill?: (directory: string, options: CloneOptions, lockFd: number) => Promise<void>;
-  /** Use pg_basebackup if the command's copy is unusable. */
+  /** Use pg_basebackup if the command's clone is unusable. */
   readonly fallback?: boolean;
   /** Receives the settings in the source's `pg_replica.conf` by lower-case name, since that file is not copied. */
   readonly onLeftSettings?: (settings: ReadonlyMap<string, string>) => void;
-  /** Runs when the files are in place. If it throws, the clone stays unfinished, and the next call does not copy again. */
+  /** Runs when the files are in place. If it throws, the clone stays unfinished, and the next call does not clone again. */
   readonly checkClone?: (pgdata: string) => Promise<void>;
   /** Called with the name of each durable step. Tests kill the process here. */
   readonly onStep?: (name: string) => void;
@@ -133,7 +133,7 @@ export async function requireRoomToClone(planned: PlannedClone): Promise<void> {
   warn(shortage.message);
 }
 
-/** What an interrupted copy has written to other volumes. */
+/** What an interrupted clone has written to other volumes. */
 function linkedTablespaces(staging: string): string[] {
   const links = join(staging, "pg_tblspc");
   const paths = (existsSync(links) ? readdirSync(links) : []).map((oid) => join(links, oid));
@@ -154,7 +154,7 @@ async function fetchData(options: CloneOptions, pgdata: string, lock: ToolLock):
   if (sourceDsn !== "") await copyWalGuard(sourceDsn, staging, (message) => options.log?.(message));
 }
 
-/** @returns true if the command produced a usable copy, false if another copy is needed */
+/** @returns true if the command produced a usable clone, false if another clone is needed */
 async function restored(
   options: CloneOptions,
   command: CloneCommand,

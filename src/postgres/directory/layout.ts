@@ -5,10 +5,10 @@ import { dirname, join, resolve } from "node:path";
 import * as v from "valibot";
 import { isMountPoint } from "../volumes/mounts.js";
 
-/** Links of the data directory that a rebuild has to make again. Written before anything is moved or deleted. */
+/** Links of the data directory that a re-clone has to make again. Written before anything is moved or deleted. */
 export interface Layout {
   readonly format: 1;
-  /** PostgreSQL's major version: PG_VERSION is gone while a rebuild is under way. */
+  /** PostgreSQL's major version: PG_VERSION is gone while a re-clone is under way. */
   readonly major: number;
   /** Where pg_wal pointed, or itself when a volume is mounted on it; null when it was a directory. */
   readonly walDirectory: string | null;

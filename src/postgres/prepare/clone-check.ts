@@ -15,7 +15,7 @@ const sqlOptions = { application_name: "pg_replica prepare", query_timeout: 5000
 const replicationOptions = { ...sqlOptions, replication: "true" };
 
 export interface CloneCheck {
-  /** False while this node may still be streaming: stopping it frees one of the two walsenders that a copy uses. */
+  /** False while this node may still be streaming: stopping it frees one of the two walsenders that a clone uses. */
   readonly isStopped: boolean;
   /** Also look for unreadable files. This reports a link to an unreadable file too, which a base backup would skip. */
   readonly files: boolean;

@@ -17,7 +17,7 @@ import { findMissingSegment, forkOf, startOfBackupLabel, type WalChain } from ".
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
 import { readWalOf } from "./source.js";
 
-/** Describes why a restored copy is unusable, and how to fix it. */
+/** Describes why the command's result is unusable, and how to fix it. */
 export class CloneCommandError extends Error {
   override readonly name = "CloneCommandError";
   constructor(
@@ -36,10 +36,10 @@ export interface CloneCommand {
   readonly source: { readonly node: string; readonly dsn: string };
   readonly node: string;
   readonly clusterId: string;
-  /** Empty if there is no server to compare the copy with. */
+  /** Empty if there is no server to compare the clone with. */
   readonly systemIdentifier: string;
   readonly major: number;
-  /** True if no primary can vouch for the copy. The agent of a standby cluster compares the histories instead. */
+  /** True if no primary can vouch for the clone. The agent of a standby cluster compares the histories instead. */
   readonly skipsWalCheck?: boolean;
 }
 
@@ -144,7 +144,7 @@ function readControl(target: string, hint: string): ControlFileDetails {
   }
 }
 
-/** Checks that the copy has not diverged and that all of the primary's WAL since its start is available. */
+/** Checks that the clone has not diverged and that all of the primary's WAL since its start is available. */
 async function checkHistory(
   restore: Restore,
   client: pg.Client,
@@ -183,7 +183,7 @@ async function checkHistory(
 }
 
 /**
- * Describes how a copy diverges from the primary's history, or returns null if it does not.
+ * Describes how a clone diverges from the primary's history, or returns null if it does not.
  * @param timeline the primary's timeline, followed by the content of its history file
  */
 export function divergence(
@@ -236,7 +236,7 @@ function withoutRecoverySettings(target: string): void {
   changeSettingsFile(automatic, Object.fromEntries(names.map((name) => [name, null])));
 }
 
-/** "" when the copy has no configuration of its own. */
+/** "" when the clone has no configuration of its own. */
 async function settingOf({ target, bindir }: Restore, name: string): Promise<string> {
   if (!existsSync(join(target, "postgresql.conf"))) return "";
   return readSetting({ pgdata: target, bindir, name });

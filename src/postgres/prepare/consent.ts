@@ -14,14 +14,14 @@ import { PrepareError } from "./errors.js";
 import { dataDirectoriesOf } from "./spaces.js";
 
 /**
- * `RejoinIntent.why` of the only copy that neither an operator nor the node's agent has requested.
+ * `RejoinIntent.why` of the only re-clone that neither an operator nor the node's agent has requested.
  * Release 0.6.0 stored these words in rejoin.json, with no field for the same fact, so they must not change.
  */
 export const emptiedReason = "the data directory was emptied";
 
 const namesIn = (directory: string): string[] => (existsSync(directory) ? readdirSync(directory) : []);
 
-/** Names what a copy into an emptied data directory would delete. The directory may only have been set aside, and need these. */
+/** Names what a re-clone into an emptied data directory would delete. The directory may only have been set aside, and need these. */
 export function lostByRefill(pgdata: string, layout: Layout): string[] {
   const wal = layout.walDirectory ?? join(pgdata, "pg_wal");
   const spaces = dataDirectoriesOf(layout).filter((directory) => namesIn(directory).length > 0);

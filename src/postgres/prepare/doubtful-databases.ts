@@ -24,7 +24,7 @@ export function describeDoubtful(names: readonly string[]): string {
   return `these databases may be wrong, because they were moved during the backup, or copied from a template that then changed: ${listed}`;
 }
 
-/** Returns the names of a new copy's doubtful databases. This reads all of its WAL, which can take minutes. */
+/** Returns the names of a new clone's doubtful databases. This reads all of its WAL, which can take minutes. */
 export async function findDoubtful(
   copy: string,
   sourceDsn: string,
@@ -35,7 +35,7 @@ export async function findDoubtful(
   return names;
 }
 
-/** Replaces the node's record of differences with that of its new copy. Call this before the copy can start. */
+/** Replaces the node's record of differences with that of its new clone. Call this before the clone can start. */
 export async function recordDoubtful(stateDir: string, names: readonly string[]): Promise<void> {
   if (names.length > 0) await realDisk.makeDirectory(stateDir);
   const subjects = names.map((database) => ({ database, table: null, isDoubt: true }));

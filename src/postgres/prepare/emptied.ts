@@ -1,4 +1,4 @@
-/** Recognizes a member's data directory that an operator has emptied, and requests the copy that refills it. */
+/** Recognizes a member's data directory that an operator has emptied, and requests the re-clone that refills it. */
 
 import { randomBytes } from "node:crypto";
 import { chmodSync, existsSync, mkdirSync, statSync } from "node:fs";
@@ -48,7 +48,7 @@ export function createDataDirectory(pgdata: string): void {
 }
 
 /**
- * Leaves the node's configuration and a request for a full copy. A state directory that has survived keeps its identity,
+ * Leaves the node's configuration and a request for a re-clone. A state directory that has survived keeps its identity,
  * because it still has every vote. Otherwise the node registers as a new member, and can never create a cluster.
  * @throws PrepareError, StorageError
  */

@@ -61,7 +61,7 @@ export async function acquireToolLock(directory: string, log: (message: string) 
   }
 }
 
-/** Overwrites in place, which needs no space, because a killed copy may have filled the disk. */
+/** Overwrites in place, which needs no space, because a killed clone may have filled the disk. */
 function noteOwner(fd: number): void {
   const text = `${process.pid} ${startTimeOf(process.pid)}\n`;
   writeSync(fd, text.padEnd(ownerBytes), 0);

@@ -77,7 +77,7 @@ async function readNodeFile(pgdata: string, wanted: string): Promise<NodeFile | 
   return { kind: "directory", path };
 }
 
-/** The upstream changes at every failover, and a new copy must not have one. */
+/** The upstream changes at every failover, and a new clone must not have one. */
 function withoutUpstream(autoConf: Buffer): Buffer {
   const text = changeSettings(autoConf.toString("latin1"), { primary_conninfo: null, primary_slot_name: null });
   return Buffer.from(text, "latin1");

@@ -1,4 +1,4 @@
-/** The parts of a full copy that are specific to a standby or the clone command as its source. */
+/** The parts of a re-clone that are specific to a standby or the clone command as its source. */
 import { mkdirSync, readdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
@@ -87,7 +87,7 @@ export async function completeStandbyBackup(rejoin: Rejoin, intent: RejoinIntent
 
 /**
  * Adds the primary's WAL up to its current position. The node's position counts in an election as soon as its data has the
- * marker, so the copy must include every commit that the node confirmed before. Makes the whole copy durable.
+ * marker, so the clone must include every commit that the node confirmed before. Makes all of it durable.
  */
 export async function catchUp(rejoin: Rejoin, intent: RejoinIntent, primary: Source, startLsn: bigint): Promise<void> {
   const directory = join(rejoin.stagingNew, "pg_wal");

@@ -5,9 +5,9 @@
  *   recover   crash recovery runs in place
  *   move-out  PostgreSQL's own entries move to pg_replica/staging
  *   ready     the data is staged and unchanged
- *   rewind    pg_rewind runs on the shadow directory; repeated if rejoin.rewind exists, otherwise replaced by a full copy
+ *   rewind    pg_rewind runs on the shadow directory; repeated if rejoin.rewind exists, otherwise replaced by a re-clone
  *   apply     the finished rewind is carried over to the staged data
- *   rebuild   the old data is being deleted or is gone; the full copy starts again
+ *   rebuild   the old data is being deleted or is gone; the re-clone starts again
  *   move-in   a complete data directory moves back
  *
  * Up to `ready`, a rejoin that cannot proceed is given up and the server starts with its old data. From `move-out` until

@@ -1,4 +1,4 @@
-/** The space that a full copy gains by replacing a node's data. */
+/** The space that a re-clone gains by replacing a node's data. */
 import { join } from "node:path";
 import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
 import { Deadline } from "../deadline.js";
@@ -21,13 +21,13 @@ export function replacedByReclone({ pgdata, stateDir }: NodeDirectories, layout:
     ...ownEntries.map((name) => join(pgdata, name)),
     ...(layout.walDirectory === null ? [] : [layout.walDirectory]),
     ...dataDirectoriesOf(layout),
-    // It is given up if the copy runs out of space.
+    // It is given up if the re-clone runs out of space.
     join(stateDir, divergedWalDirectory),
   ];
 }
 
 /**
- * Returns the shortage for which `prepare` would refuse a copy, so that the server is not stopped in vain. Returns null
+ * Returns the shortage for which `prepare` would refuse a re-clone, so that the server is not stopped in vain. Returns null
  * in case of doubt, because `prepare` checks again.
  */
 export async function whyNoRoom(sourceDsn: string, node: NodeDirectories): Promise<string | null> {

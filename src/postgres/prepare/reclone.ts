@@ -1,7 +1,7 @@
 /**
- * Replaces the node's data with a full copy. Usable data is deleted only after a base backup of the source
- * has succeeded: the copy itself if it fits beside the old data, and otherwise a trial backup that is discarded. A copy
- * that would not fit even in place of the old data is not begun. Unless an operator has asked for the copy, a bad checksum
+ * Replaces the node's data with a clone. Usable data is deleted only after a base backup of the source
+ * has succeeded: the clone itself if it fits beside the old data, and otherwise a trial backup that is discarded. A clone
+ * that would not fit even in place of the old data is not begun. Unless an operator has asked for the clone, a bad checksum
  * fails either backup (invariant last-copy-is-kept).
  */
 
@@ -54,11 +54,11 @@ const retryDamagedMs = 600_000;
 /** One way of filling the staging directory. */
 interface Method {
   readonly name: string;
-  /** The server that is copied. For the clone command it is the primary, which is the fallback. */
+  /** The server that is cloned. For the clone command it is the primary, which is the fallback. */
   readonly server: Source;
   /** True if tablespaces are written to their final directories, which must then be empty. */
   readonly isInPlace: boolean;
-  /** True if the copy may share blocks with a snapshot. */
+  /** True if the clone may share blocks with a snapshot. */
   readonly maySaveSpace?: boolean;
   /** True if it continues in `Rejoin.resumable`. */
   readonly isResumable?: boolean;
@@ -67,7 +67,7 @@ interface Method {
   readonly run: () => Promise<void>;
 }
 
-/** A method that has succeeded, and the databases that its copy may have wrong. */
+/** A method that has succeeded, and the databases that its clone may have wrong. */
 type Cloned = Method & { readonly doubtful: readonly string[] };
 
 export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: string): Promise<PrepareOutcome> {
@@ -164,7 +164,7 @@ async function awaitDecision(rejoin: Rejoin, intent: RejoinIntent, source: Sourc
   }
 }
 
-/** Standbys do not take turns to rewind. If no other standby is back yet, the agent must request this copy in its turn. */
+/** Standbys do not take turns to rewind. If no other standby is back yet, the agent must request this re-clone in its turn. */
 async function requireTurn(rejoin: Rejoin, intent: RejoinIntent, source: Source, reason: string): Promise<void> {
   if (!intent.copyNeedsTurn || !rejoin.isIntact() || (await findStandbys(rejoin, intent, source)).length > 0) return;
   notePostponed(rejoin.stateDir, intent.token, "copy-failed");
@@ -232,7 +232,7 @@ async function planLayout(rejoin: Rejoin, source: Source): Promise<Layout> {
   return layout;
 }
 
-/** On success the copy is complete and the old data is gone. Returns the doubtful databases. */
+/** On success the clone is complete and the old data is gone. Returns the doubtful databases. */
 async function cloneWith(rejoin: Rejoin, intent: RejoinIntent, method: Method, layout: Layout): Promise<string[]> {
   const source = method.server;
   const examine = () => findDoubtful(rejoin.stagingNew, source.dsn, (text) => rejoin.options.log("warning", text));

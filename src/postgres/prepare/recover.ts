@@ -56,7 +56,7 @@ async function recover(rejoin: Rejoin, intent: RejoinIntent): Promise<string | n
   // Recovery is complete even if the session that follows it could not start.
   if (after.state === "shut down") return null;
   if (failure === null) return `after crash recovery the server is "${after.state}"`;
-  // A copy cannot help a server that was killed or that failed before reading its data, usually on its configuration.
+  // A re-clone cannot help a server that was killed or that failed before reading its data, usually on its configuration.
   const hasReadData = failure.lastLines.some((line) => /database system (was|shutdown was)|PANIC|WAL redo/.test(line));
   const wasKilled = failure.exit?.signal === "SIGKILL" || failure.exit?.signal === "SIGTERM";
   if (!hasReadData || wasKilled) throw failure;

@@ -1,4 +1,4 @@
-/** The state of one rejoin, and the steps that a rewind and a full copy share. */
+/** The state of one rejoin, and the steps that a rewind and a re-clone share. */
 
 import { existsSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -25,7 +25,7 @@ import type { PrepareOptions, ProgressStep } from "./types.js";
 export class Rejoin {
   readonly staging: string;
   readonly stagingNew: string;
-  /** An unfinished copy from the backup repository. Unlike other scratch files, it outlasts a killed `prepare`. */
+  /** An unfinished clone from the backup repository. Unlike other scratch files, it outlasts a killed `prepare`. */
   readonly resumable: string;
   readonly shadow: Shadow;
   readonly tool: ToolOptions & { readonly lockFd: number };
@@ -81,7 +81,7 @@ export class Rejoin {
     this.moveIn();
   }
 
-  /** Removes the shadow directory and any unfinished copy. */
+  /** Removes the shadow directory and any unfinished clone. */
   removeScratch(): void {
     this.shadow.remove();
     rmSync(this.stagingNew, { recursive: true, force: true });

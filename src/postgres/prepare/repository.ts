@@ -10,7 +10,7 @@ export interface CloneRepository {
   /** True if the node has the settings of a repository. */
   isSetUp(pgdata: string): boolean;
   open(): Promise<{
-    /** The bytes of WAL that a copy would hold. */
+    /** The bytes of WAL that a clone would hold. */
     walBytes(job: RepositoryJob): Promise<number>;
     /** Fills the staging directory. */
     restore(job: RepositoryJob): Promise<void>;

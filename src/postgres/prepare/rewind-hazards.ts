@@ -60,7 +60,7 @@ export async function readDiscardedWal(
  * In recovery, a reader marks rows as committed without WAL. The mark reaches the disk if replay has left the block dirty, and only
  * blocks that changed after the last common checkpoint are restored. A primary logs such marks, and its checkpoint leaves no
  * older block dirty, even for a later start as a standby.
- * @returns the reason for a full copy, or null
+ * @returns the reason for a re-clone, or null
  */
 export function findHintHazard(
   rejoin: Rejoin,
@@ -80,7 +80,7 @@ export function findHintHazard(
  * Replay of a file copy takes the template's directory as pg_rewind has left it. That is right unless the primary has changed or
  * removed the directory since.
  * @param range the WAL that the rewound node would replay before it is consistent
- * @returns the reason for a full copy, or null
+ * @returns the reason for a re-clone, or null
  */
 export async function findReplayHazard(
   source: Pick<Source, "dsn">,

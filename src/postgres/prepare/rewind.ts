@@ -83,7 +83,7 @@ export function applyRewind(rejoin: Rejoin): void {
 
 /** True for a killed tool and for a connection or query that the source refused, canceled or lost. */
 function mayBeTemporary(error: unknown): boolean {
-  // A full copy frees the space of the old data and WAL, replaces missing files, and needs no file functions.
+  // A re-clone frees the space of the old data and WAL, replaces missing files, and needs no file functions.
   if (!(error instanceof ToolError))
     return !isFullDisk(error) && !["ENOENT", "EIO", "42501"].includes(errorCode(error) ?? "");
   const symptoms = /FATAL|connection|could not (connect|send|receive)|canceling|out of memory|unexpected state/;
@@ -146,7 +146,7 @@ async function checkTablespaces(rejoin: Rejoin, source: Source): Promise<string 
   return `the primary has tablespaces for which this node has no directory of its own (${unusable.join(", ")})`;
 }
 
-/** Collects and checks the WAL that exists so far, while the data is unchanged. Returns the reason for a full copy, or null. */
+/** Collects and checks the WAL that exists so far, while the data is unchanged. Returns the reason for a re-clone, or null. */
 async function checkWal(rejoin: Rejoin, plan: Plan, wal: ReplayWal, discarded: DiscardedWal): Promise<string | null> {
   const common = await wal.findCommonCheckpoint();
   if (isUnable(common)) return common.why;

@@ -1,4 +1,4 @@
-/** Checks that a full copy of a server fits on the volumes that would receive it. */
+/** Checks that a clone of a server fits on the volumes that would receive it. */
 import { existsSync, lstatSync, readdirSync, statfsSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type pg from "pg";
@@ -28,7 +28,7 @@ export interface Destination {
 export interface Shortage {
   /** Names each volume that is too small, and says what to do. */
   readonly message: string;
-  /** False if the copy may fit after all, because the file system may compress it or its size was overestimated. */
+  /** False if the clone may fit after all, because the file system may compress it or its size was overestimated. */
   readonly isCertain: boolean;
 }
 
@@ -37,7 +37,7 @@ interface Need {
   readonly bytes: number;
 }
 
-/** With less than this to spare on a volume, for WAL and growth, the copy is measured more closely. */
+/** With less than this to spare on a volume, for WAL and growth, the clone is measured more closely. */
 const reserveBytes = 2 ** 30;
 const growthFactor = 1.2;
 /** A base backup has at least one segment, and streaming begins the next. */
@@ -69,7 +69,7 @@ export class Room {
   private constructor(
     /** Empty if the source could not be measured. */
     private readonly needs: readonly Need[],
-    /** True if the copy fits with plenty to spare even if nothing is deleted. */
+    /** True if the clone fits with plenty to spare even if nothing is deleted. */
     readonly isAmple: boolean,
     /** True if the needs include files that would not be copied. */
     private readonly isRough = false,
@@ -100,7 +100,7 @@ export class Room {
   }
 
   /**
-   * @param replaced directories that are deleted before the copy is made
+   * @param replaced directories that are deleted before the clone is made
    * @throws Error if they have not been read by the deadline
    */
   findShortage(replaced: readonly string[], deadline?: Deadline): Shortage | null {

@@ -1,4 +1,4 @@
-/** Finds and verifies the server to rewind against or copy from. */
+/** Finds and verifies the server to rewind against or clone from. */
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
@@ -25,7 +25,7 @@ export interface Source {
   readonly tablespaces: ReadonlyMap<string, string>;
   /** Null if this is the promotion that the intent names; otherwise what has changed since. */
   readonly superseded: string | null;
-  /** True for a node of a standby cluster, which can be copied but not rewound to. */
+  /** True for a node of a standby cluster, which can be cloned but not rewound to. */
   readonly isStandby?: boolean;
   /** An open connection that `connected` uses instead of making one. */
   readonly client?: pg.Client;

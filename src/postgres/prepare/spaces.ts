@@ -1,7 +1,7 @@
 /**
- * Places the tablespaces of a full copy. pg_basebackup requires empty directories, but a tablespace directory often
- * contains lost+found or leftovers of a killed copy. Each tablespace is therefore copied into a subdirectory and moved
- * up when the copy is complete.
+ * Places the tablespaces of a clone. pg_basebackup requires empty directories, but a tablespace directory often
+ * contains lost+found or leftovers of a killed clone. Each tablespace is therefore copied into a subdirectory and moved
+ * up when the clone is complete.
  */
 
 import { existsSync, mkdirSync, readdirSync, readlinkSync, realpathSync, rmdirSync, rmSync, statSync } from "node:fs";
@@ -12,7 +12,7 @@ import { isPostgresName, removeData, scratchPrefix } from "../directory/strays.j
 
 type Spaces = Layout["tablespaces"];
 
-/** Named after this data directory: on one machine another node may be copied at the same time. */
+/** Named after this data directory: on one machine another node may be cloned at the same time. */
 export function incoming(pgdata: string, space: string): string {
   return join(space, `${scratchPrefix}copy-${statSync(pgdata).ino}`);
 }
@@ -67,7 +67,7 @@ export function emptySpaces(layout: Layout): void {
   for (const directory of dataDirectoriesOf(layout)) removeData(directory);
 }
 
-/** Removes what an unfinished copy has left on the WAL and tablespace volumes. */
+/** Removes what an unfinished clone has left on the WAL and tablespace volumes. */
 export function removeIncoming(pgdata: string, { walDirectory, tablespaces }: Layout): void {
   for (const volume of [walDirectory, ...Object.values(tablespaces)]) {
     if (volume !== null) rmSync(incoming(pgdata, volume), { recursive: true, force: true });

@@ -14,7 +14,7 @@ import type { Kept } from "./journal.js";
 import { journalPath, keptFor, readJournal, removeJournal } from "./journal.js";
 import { readStateFile } from "./state-file.js";
 
-/** `complete`: the data are the primary's, rewound or copied. */
+/** `complete`: the data are the primary's, rewound or re-cloned. */
 const endings = [...keptFor, "complete"] as const;
 export type Ending = (typeof endings)[number];
 
@@ -181,9 +181,9 @@ export interface RejoinNote {
   readonly token: string;
   /** As in the intent. */
   readonly unfinished: string | null;
-  /** Set if a full copy has failed under this token, including one that replaced a rewind. */
+  /** Set if a re-clone has failed under this token, including one that replaced a rewind. */
   readonly hasCopyFailed?: true;
-  /** Set if that copy failed on a bad checksum. */
+  /** Set if that re-clone failed on a bad checksum. */
   readonly isSourceDamaged?: true;
 }
 

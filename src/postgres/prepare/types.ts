@@ -20,9 +20,9 @@ export interface PrepareOptions {
   readonly configFile?: string | undefined;
   /** True if `requestReclone` has just left the intent, in a directory without data. */
   readonly isEmptied?: boolean;
-  /** Rate limit for a full copy in kB/s, or 0 for none. */
+  /** Rate limit for a re-clone in kB/s, or 0 for none. */
   readonly maxRateKb?: number;
-  /** Returns a setting as written, or "". Called only for a full copy, because each call starts a process. */
+  /** Returns a setting as written, or "". Called only for a re-clone, because each call starts a process. */
   readonly readSetting?: (name: string) => Promise<string>;
   readonly log: (level: "info" | "warning", message: string) => void;
   readonly onProgress?: (step: ProgressStep, progress: Bytes) => void;
@@ -43,12 +43,12 @@ export interface PrepareOptions {
 
 export interface PrepareOutcome {
   /**
-   * `none`: no rejoin was pending. `rewound`, `rebuilt`: the data was rewound or copied. `unchanged`: there is no
+   * `none`: no rejoin was pending. `rewound`, `rebuilt`: the data was rewound or re-cloned. `unchanged`: there is no
    * divergence. `finished`: an earlier run had done the work, this one only moved the entries back. `given-up`: there
    * was no server to rejoin from, and the data directory is untouched.
    */
   readonly action: "none" | "rewound" | "unchanged" | "rebuilt" | "finished" | "given-up";
-  /** Why the rejoin was asked for, and why it became a rebuild if it did. */
+  /** Why the rejoin was asked for, and why it became a re-clone if it did. */
   readonly why: string;
   readonly sourceNode: string | null;
 }

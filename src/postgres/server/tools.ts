@@ -225,7 +225,7 @@ export interface BaseBackup extends ToolOptions {
   readonly tablespaces?: ReadonlyMap<string, string>;
   /** Kilobytes per second, from 32 to 1048576, or 0 for no limit. */
   readonly maxRateKb?: number | undefined;
-  /** Set only for a copy that an operator has asked for. Pages with bad checksums are then reported and copied unchanged. */
+  /** Set only for a clone that an operator has asked for. Pages with bad checksums are then reported and copied unchanged. */
   readonly acceptsDamage?: boolean;
   readonly warn: (message: string) => void;
 }
@@ -259,7 +259,7 @@ async function copyDamagedPages(options: BaseBackup, error: unknown): Promise<vo
   options.warn(
     `the source has damaged pages; retrying the clone with those pages included. Repair them on the source: ${damagedPages(toolOutput)}`,
   );
-  // The failed run leaves its copy behind, without the WAL.
+  // The failed run leaves its clone behind, without the WAL.
   emptyBackup(options);
   await baseBackup(options, ["--no-verify-checksums"]);
 }
@@ -298,7 +298,7 @@ async function baseBackup(options: BaseBackup, moreArguments: readonly string[] 
     if (theirs !== ours) args.push(`--tablespace-mapping=${escapeEquals(theirs)}=${escapeEquals(ours)}`);
   }
   args.push(`--label=${cloneLabel}`);
-  // Its child streams WAL for as long as the source writes any, even if the copy is stuck.
+  // Its child streams WAL for as long as the source writes any, even if the clone is stuck.
   let isCopying = true;
   const onProgress = (progress: Bytes) => {
     isCopying = progress.doneBytes < progress.totalBytes;

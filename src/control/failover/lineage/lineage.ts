@@ -31,7 +31,7 @@ export type LineageVerdict =
 
 /**
  * Returns why a rejoin requested under `ordered` must not use a primary whose data carries `marker`, or null. The node
- * may have acknowledged writes under `ordered`, and reports positions again once its copy is consistent. The holder of
+ * may have acknowledged writes under `ordered`, and reports positions again once its clone is consistent. The holder of
  * `ordered` and its successors have those writes. Any other server may be left over from a promotion that never wrote
  * its marker.
  */
@@ -106,7 +106,7 @@ export function sharesPromotion(
  * - follow: all of its WAL is in that primary's history.
  * - rewind: it has, or may have, WAL past the point where the two histories diverge. That is usual for a former
  *   primary, a standby that was ahead of the promoted one, and a server that was promoted by hand.
- * - rebuild: no common history is known from which pg_rewind could start, so the data is copied again.
+ * - rebuild: no common history is known from which pg_rewind could start, so the node is re-cloned.
  */
 export function judgeLineage(state: ControlState, target: Token, branch: Branch): LineageVerdict {
   // `pointedAt` is recorded before the server is redirected, so the former primary may have sent more WAL in between.

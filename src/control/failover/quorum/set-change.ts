@@ -137,11 +137,11 @@ function withoutLeaving(policy: QuorumPolicy, input: LeaderInput, primary: Membe
   return all.filter((one) => staying.includes(one) || members.includes(one.id));
 }
 
-/** Measured in leases. A rewind finishes within this time, whereas a copy may take hours. */
+/** Measured in leases. A rewind finishes within this time, whereas a re-clone may take hours. */
 const longReclone = 20;
 
 /**
- * Drops nodes that are being copied, which have no position to report. In the set they would block the election of a
+ * Drops nodes that are being re-cloned, which have no position to report. In the set they would block the election of a
  * complete standby, and dropping them does not reduce the number of acknowledgements.
  */
 function withoutRecloning(input: LeaderInput, holder: NodeId, standbys: readonly NodeId[], set: SyncSet): SyncSet {

@@ -1,4 +1,4 @@
-/** The part of a full copy that is specific to the backup repository as its source. */
+/** The part of a re-clone that is specific to the backup repository as its source. */
 
 import { mkdirSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";

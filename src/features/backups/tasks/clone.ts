@@ -62,7 +62,7 @@ export async function whyNoRepository(pgdata: string): Promise<string | null> {
 
 type Primary = Pick<RepositoryClone, "sourceDsn" | "systemIdentifier">;
 
-/** The bytes of WAL that such a copy would hold. @throws BackupError */
+/** The bytes of WAL that such a clone would hold. @throws BackupError */
 export async function walSinceBackup(repository: Repository, primary: Primary): Promise<number> {
   await requireAnswer(repository);
   const { history, wal } = await survey(repository, primary);
