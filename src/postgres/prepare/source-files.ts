@@ -17,44 +17,69 @@ const hasSubdirectories = /^(base|pg_logical|pg_multixact|pg_tblspc(\/\d+(\/PG_\
 /** SQLSTATEs for EACCES, for a wrong file type, and for other file errors such as a loop of links. */
 const fileErrors: ReadonlySet<string | null> = new Set(["42501", "42809", "XX000"]);
 
+/** One query for each directory would be too slow over a long link, and one for all could outlast its timeout on a slow disk. */
+const pathsPerQuery = 100;
+
+interface Entry {
+  readonly path: string;
+  readonly isExtra: boolean;
+}
+
+/** An entry that can be read. A file has no `names`. */
+interface Probed extends Entry {
+  readonly names: readonly string[];
+}
+
 /** Searches PostgreSQL's own directories, except pg_wal. With `topLevel`, also probes the entries beside them. */
 export async function findExtraFiles(client: pg.Client, topLevel: boolean): Promise<ExtraFiles> {
   const found: ExtraFiles = { readable: [], unreadable: [] };
-  const { version } = await oneRow<{ version: string }>(client, `SELECT ${versionDirectorySql} AS version`);
+  const { version, names } = await oneRow<{ version: string; names: string[] }>(
+    client,
+    `SELECT ${versionDirectorySql} AS version, ARRAY(SELECT pg_ls_dir('.', true, false)) AS names`,
+  );
+  const childrenOf = ({ path, names }: Probed): Entry[] =>
+    names
+      .filter((name) => (/^pg_tblspc\/\d+$/.test(path) ? name === version : name !== "lost+found" || topLevel))
+      .map((name) => ({ path: `${path}/${name}`, isExtra: !isPostgresName(name) }));
 
-  async function list(directory: string): Promise<string[]> {
-    const sql = "SELECT name FROM pg_ls_dir($1, true, false) AS name WHERE $2 OR name !~ $3";
-    const values = [directory, hasSubdirectories.test(directory), postgresNamePattern];
-    return (await client.query<{ name: string }>(sql, values)).rows.map(({ name }) => name);
+  let level = (topLevel ? names : ownEntries).map((path) => ({ path, isExtra: !ownEntries.includes(path) }));
+  while (level.length > 0) {
+    const wanted = level.filter(({ path }) => isReadByBaseBackup(path));
+    const probed = await probe(client, wanted, found.unreadable);
+    const inside = probed.filter(({ path, isExtra }) => !isExtra || path.includes("/"));
+    for (const { path, isExtra } of inside) if (isExtra) found.readable.push(path);
+    level = inside.flatMap(childrenOf);
   }
+  return found;
+}
 
-  async function visit(path: string, isExtra: boolean): Promise<void> {
-    if (!isReadByBaseBackup(path)) return;
-    let names: string[] = [];
+/** Empty files are left out, because SQL cannot tell one from a named pipe, and opening a pipe would block the backend. */
+const probeSql = `
+  SELECT path, is_extra AS "isExtra",
+         ARRAY(SELECT name FROM pg_ls_dir(CASE WHEN isdir THEN path END, true, false) AS name
+                WHERE lists_all OR name !~ $4) AS names,
+         CASE WHEN NOT isdir THEN pg_read_binary_file(path, 0, 0, true) END
+    FROM unnest($1::text[], $2::bool[], $3::bool[]) AS entry (path, is_extra, lists_all), pg_stat_file(path, true)
+   WHERE isdir OR size > 0`;
+
+/** One unreadable entry fails the whole query, so it is found by halving. Its path is added to `unreadable`. */
+async function probe(client: pg.Client, entries: readonly Entry[], unreadable: string[]): Promise<Probed[]> {
+  if (entries.length <= pathsPerQuery) {
+    const paths = entries.map(({ path }) => path);
+    const flags = [entries.map(({ isExtra }) => isExtra), paths.map((path) => hasSubdirectories.test(path))];
     try {
-      const sql = "SELECT isdir, size > 0 AS filled FROM pg_stat_file($1, true)";
-      const { isdir, filled } = await oneRow<{ isdir: boolean | null; filled: boolean | null }>(client, sql, [path]);
-      if (isdir) names = await list(path);
-      else if (filled) await client.query("SELECT pg_read_binary_file($1, 0, 0, true)", [path]);
-      // SQL cannot tell an empty file from a named pipe, and opening a pipe would block the backend.
-      else return;
+      return (await client.query<Probed>(probeSql, [paths, ...flags, postgresNamePattern])).rows;
     } catch (error) {
       if (!fileErrors.has(errorCode(error))) throw error;
-      found.unreadable.push(path);
-      return;
     }
-    if (isExtra && !path.includes("/")) return;
-    if (isExtra) found.readable.push(path);
-    const isTablespace = /^pg_tblspc\/\d+$/.test(path);
-    for (const name of names) {
-      if (isTablespace ? name === version : name !== "lost+found" || topLevel) {
-        await visit(`${path}/${name}`, !isPostgresName(name));
-      }
+    if (entries.length <= 1) {
+      unreadable.push(...paths);
+      return [];
     }
   }
-
-  for (const name of topLevel ? await list(".") : ownEntries) await visit(name, !ownEntries.includes(name));
-  return found;
+  const middle = Math.ceil(entries.length / 2);
+  const first = await probe(client, entries.slice(0, middle), unreadable);
+  return [...first, ...(await probe(client, entries.slice(middle), unreadable))];
 }
 
 /** The name of this server's directory within a tablespace. */
