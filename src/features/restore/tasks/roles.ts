@@ -3,14 +3,14 @@
 import pg from "pg";
 import { describeError } from "../../../control/errors.js";
 import { roleOf } from "../../../postgres/access/session-settings.js";
+import type { Statements } from "../../../postgres/access/types.js";
+import { withConnection } from "../../../postgres/client/connection.js";
 import { databaseOf, findPassword, withParameters } from "../../../postgres/client/conninfo.js";
 import { replicationRoleSql } from "../../../postgres/client/replication-role.js";
 import { scramVerifier } from "../../../postgres/client/scram.js";
 import type { RecoveredCopy } from "../../backups/tasks/recovery.js";
 import { PoolerRoles } from "../../proxy/process/roles.js";
 import type { OwnRole } from "./types.js";
-
-type Copy = Pick<RecoveredCopy, "query">;
 
 export interface Fitting {
   /** How the other nodes connect to this one. */
@@ -29,7 +29,8 @@ const unmarkSql = `DO $$ BEGIN
 END $$`;
 
 /** Call after the promotion. Returns warnings. */
-export async function fitToCluster(copy: Copy, { dsn, major, roles, rotatedRoles }: Fitting): Promise<string[]> {
+export async function fitToCluster(copy: RecoveredCopy, fitting: Fitting): Promise<string[]> {
+  const { dsn, major } = fitting;
   const has = async (sql: string, name: string) => (await copy.query(sql, [name])).length > 0;
   const hasDatabase = await has("SELECT FROM pg_database WHERE datname = $1 AND datallowconn", databaseOf(dsn));
   const name = roleOf(dsn);
@@ -39,8 +40,18 @@ export async function fitToCluster(copy: Copy, { dsn, major, roles, rotatedRoles
   const warnings = hasDatabase
     ? []
     : [`the restored data lacks database "${databaseOf(dsn)}", which the nodes need: create it`];
+  // Each key of a proxy has a role, and a login takes far longer than the statements for one.
+  const failures = await withConnection(copy.dsn(), {}, (client) =>
+    restoreRoles({ query: async (text, values = []) => (await client.query(text, [...values])).rows }, fitting),
+  );
+  return [...warnings, ...failures];
+}
+
+/** Returns warnings. */
+export async function restoreRoles(sql: Statements, { dsn, roles, rotatedRoles }: Fitting): Promise<string[]> {
+  const warnings: string[] = [];
   for (const role of roles ?? fromPasswordFile(dsn, rotatedRoles)) {
-    await restoreRole(copy, role).catch((error: unknown) => {
+    await restoreRole(sql, role).catch((error: unknown) => {
       warnings.push(`could not give role "${role.name}" its present settings: ${describeError(error)}`);
     });
   }
@@ -55,13 +66,15 @@ function fromPasswordFile(dsn: string, others: readonly string[]): OwnRole[] {
   });
 }
 
-async function restoreRole(copy: Copy, { name, secret, validUntil, poolerRoles, clusterId }: OwnRole): Promise<void> {
+async function restoreRole(
+  sql: Statements,
+  { name, secret, validUntil, poolerRoles, clusterId }: OwnRole,
+): Promise<void> {
   if (poolerRoles === null) {
     const password = `PASSWORD ${pg.escapeLiteral(secret)} VALID UNTIL ${pg.escapeLiteral(validUntil)}`;
-    await copy.query(`ALTER ROLE ${pg.escapeIdentifier(name)} ${password}`);
+    await sql.query(`ALTER ROLE ${pg.escapeIdentifier(name)} ${password}`);
     return;
   }
   const users = [...poolerRoles.matchAll(/"((?:[^"]|"")*)"/g)].map(([, user = ""]) => user.replaceAll('""', '"'));
-  const lookup = new PoolerRoles({ query: (text, values = []) => copy.query(text, [...values]) });
-  await lookup.admit({ name, clusterId, verifier: secret, users });
+  await new PoolerRoles(sql).admit({ name, clusterId, verifier: secret, users });
 }

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { fitToCluster } from "../../../../src/features/restore/tasks/roles.js";
+import { restoreRoles } from "../../../../src/features/restore/tasks/roles.js";
 import { verifiesPassword } from "../../../../src/postgres/client/scram.js";
 
 test("without a server to ask, the nodes' role and the rotated roles get the passwords in the file", async (t) => {
@@ -19,7 +19,7 @@ test("without a server to ask, the nodes' role and the rotated roles get the pas
       if (role !== undefined) changed.push(verifiesPassword(verifier, `new-${role}`) ? role : `${role} (wrong)`);
       return [];
     };
-    await fitToCluster({ query }, { dsn, major: 15, roles: null, rotatedRoles });
+    await restoreRoles({ query }, { dsn, major: 15, roles: null, rotatedRoles });
     return changed;
   };
   assert.deepEqual(await changedRoles(["replicator", "postgres"]), ["replicator", "postgres"]);
