@@ -242,7 +242,7 @@ export const failover: readonly Mutant[] = [
       "3",
       "The last primary's report is not sufficient alone.",
       "src/control/failover/sufficiency.js",
-      { "if (found.some((one) => sufficesAlone(input, one)))": "if (false)" },
+      { "if (found.some((candidate) => sufficesAlone(input, candidate)))": "if (false)" },
     ),
   ),
   bug(

@@ -144,7 +144,7 @@ export class RunningFeatures implements DrainParticipants {
     running.poll?.();
     this.#failures.delete(feature);
     this.#started.set(feature, running);
-    this.running = agentFeatures.parts.flatMap((one) => this.#started.get(one) ?? []);
+    this.running = agentFeatures.parts.flatMap((feature) => this.#started.get(feature) ?? []);
     if (running.pollEveryMs !== undefined) {
       this.#member.periodic.every(running.pollEveryMs, () => running.poll?.(), {
         get hasWork() {

@@ -68,9 +68,9 @@ export function buildProgram(terminal: Terminal): Command {
 /** Formats a command as "restart [node]", without the "[options]" that Commander would repeat on every line. */
 function subcommandTerm(command: Command): string {
   const names = [command.name(), ...command.aliases()].join("|");
-  const args = command.registeredArguments.map((one) => {
-    const name = one.name() + (one.variadic ? "..." : "");
-    return one.required ? `<${name}>` : `[${name}]`;
+  const args = command.registeredArguments.map((argument) => {
+    const name = argument.name() + (argument.variadic ? "..." : "");
+    return argument.required ? `<${name}>` : `[${name}]`;
   });
   return [names, ...args].join(" ");
 }

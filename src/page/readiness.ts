@@ -10,7 +10,7 @@ export function showReadiness(readiness: PageState["readiness"]): void {
   byId("readiness").hidden = readiness === undefined;
   if (readiness === undefined) return;
   const { summary, findings, verdicts = [{ text: summary }] } = readiness;
-  const problems = readiness.problems ?? findings.map((one) => ({ ...one, fixes: [one.fix], effects: [] }));
+  const problems = readiness.problems ?? findings.map((finding) => ({ ...finding, fixes: [finding.fix], effects: [] }));
   const worst = problems.find(({ level }) => level !== "unknown");
   setText(byId("outlook"), verdicts.map(({ text }) => text).join("\n"));
   setTone(byId("outlook"), worst === undefined ? "good" : tones[worst.level]);

@@ -54,7 +54,9 @@ export function parseSecretFile(content: Buffer, file: string): ClusterSecrets {
   const secrets = lines.map((line) => Buffer.from(secretOf(line)));
   return {
     secrets,
-    legacySecrets: legacy.filter((line) => line.length >= minSecretBytes && !secrets.some((one) => one.equals(line))),
+    legacySecrets: legacy.filter(
+      (line) => line.length >= minSecretBytes && !secrets.some((secret) => secret.equals(line)),
+    ),
     warnings: lines.flatMap((line) => ambiguity(line, lines.length, file)),
   };
 }

@@ -139,7 +139,7 @@ async function whyNoAnswer(context: CommandContext, node: string, source: string
   if (source === "primary" || source === "command") return null;
   if (source === "repository" && hasRepository(context.view())) return (await context.whyNoRepository?.()) ?? null;
   const isStreaming = (id: number) =>
-    members.some((one) => one.id === id && one.role === "standby" && one.state === "streaming");
+    members.some((member) => member.id === id && member.role === "standby" && member.state === "streaming");
   const meant = context
     .state()
     .members.filter(({ id, name }) => name !== node && isStreaming(id) && ["standby", name].includes(source));

@@ -68,7 +68,7 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
     for (const { path } of diffDocuments(requested, document)) {
       warnings.push(`${path} is not rolled back, because that could restore a revoked credential`);
     }
-    warnings.push(...generated.flatMap((one) => one.warnings?.(differences) ?? []));
+    warnings.push(...generated.flatMap((section) => section.warnings?.(differences) ?? []));
     const result = { changed: differences.length > 0, version: base, differences, warnings, nodes: [] };
     if (request.dry_run) return result;
 
@@ -99,7 +99,7 @@ function refuseImpossiblePolicy(
 ): void {
   const mode = declaredSettings(document).mode ?? context.state().durability.mode;
   for (const { path, cause, hint } of policyProblems(document, dataNodes(context), mode === "quorum")) {
-    if (differences.some((one) => one.path === path.join("."))) throw new ConfigError(path, cause, hint);
+    if (differences.some((difference) => difference.path === path.join("."))) throw new ConfigError(path, cause, hint);
   }
 }
 

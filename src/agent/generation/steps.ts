@@ -127,7 +127,7 @@ export async function commitGeneration(context: RunContext, { opener, holders, .
   const seen = await poll(context, { ms: plan.timeoutMs, node: opener, everyMs }, async () => {
     // A node that has been replaced since it staged the data has the same name.
     if (gossipOf(context, opener)?.stagedFor !== id) return notYet(`node "${opener}" is not waiting with the new data`);
-    const ids = holders.map(idOf).filter((one) => one !== 0);
+    const ids = holders.map(idOf).filter((holderId) => holderId !== 0);
     const outcome = await submit({ type: "commitGeneration", step, opener: idOf(opener), holders: ids, ...data });
     if (outcome.ok) return {};
     if (outcome.code !== "not-electable" && outcome.code !== "bad-request") throw new Error(outcome.message);

@@ -47,7 +47,9 @@ export class Invitation {
 
 function addressesOf(value: unknown): string[] {
   const given: readonly unknown[] = Array.isArray(value) ? value : [];
-  const addresses = given.filter((one): one is string => typeof one === "string" && splitAddress(one).port !== 0);
+  const addresses = given.filter(
+    (address): address is string => typeof address === "string" && splitAddress(address).port !== 0,
+  );
   if (addresses.length > 0 && addresses.length === given.length) return addresses;
   throw new CommandError("bad-request", "join takes the addresses of the cluster's agents: host:port", "", "22023");
 }

@@ -14,7 +14,7 @@ export async function advance(operation: Operation, given: StepContext): Promise
   if (current === undefined) return null;
   const step = { operation: operation.id, index: operation.reports.length };
   const context = { ...given, operation };
-  const feature = agentFeatures.parts.find((one) => one.operation === plan.kind);
+  const feature = agentFeatures.parts.find((feature) => feature.operation === plan.kind);
   const kind = (feature === undefined ? rollingRestart : (await feature.load()).steps) as Kind;
   const rules = kind.steps[current.action] as StepRules;
   try {

@@ -43,7 +43,7 @@ export class PeerList {
    */
   configuredAddress(id: NodeId): string | null {
     const name = memberById(this.#options.state(), id)?.name;
-    const peer = this.#options.config().peers.find((one) => one.name === name);
+    const peer = this.#options.config().peers.find((peer) => peer.name === name);
     return peer === undefined ? null : `${bracketed(peer.host)}:${peer.port}`;
   }
 }

@@ -159,9 +159,10 @@ export class Reachability {
   #trackAgents(nowMs: Millis): void {
     const { state, selfId, gossip, gossipTable, transport } = this.#options;
     const others = state().members.flatMap(({ id }) => (id === selfId ? [] : id));
-    const hears = (one: NodeId, id: NodeId) =>
-      gossipTable.isAlive(one) && (one === id || gossip.get(one)?.gossip.unheard?.includes(id) === false);
-    const undialed = others.filter((id) => transport.failure(id) !== null && others.some((one) => hears(one, id)));
+    const hears = (listener: NodeId, id: NodeId) =>
+      gossipTable.isAlive(listener) &&
+      (listener === id || gossip.get(listener)?.gossip.unheard?.includes(id) === false);
+    const undialed = others.filter((id) => transport.failure(id) !== null && others.some((other) => hears(other, id)));
     // A firewall that blocks one port often blocks the other.
     for (const [id, port] of this.#ports) if (undialed.includes(id) !== this.#undialed.has(id)) port.dueMs = 0;
     // The others go on hearing a lost member for a lease.

@@ -8,7 +8,7 @@ export class FileWatch {
   /** A path that is already watched keeps any change that has not been reported. */
   async watch(paths: readonly string[]): Promise<void> {
     const files = new Map([...this.#files].filter(([path]) => paths.includes(path)));
-    for (const path of paths.filter((one) => !files.has(one))) {
+    for (const path of paths.filter((path) => !files.has(path))) {
       const version = await versionOf(path);
       files.set(path, { used: version, seen: version });
     }

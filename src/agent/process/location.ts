@@ -166,7 +166,7 @@ async function machineNames() {
 function interfaces() {
   try {
     return Object.entries(networkInterfaces())
-      .flatMap(([device, all = []]) => all.map((one) => ({ ...one, device })))
+      .flatMap(([device, all = []]) => all.map((address) => ({ ...address, device })))
       .filter(({ address }) => !/^(127\.|::1$|fe80:|169\.254\.)/.test(address));
   } catch {
     // A service with RestrictAddressFamilies may be unable to list them.

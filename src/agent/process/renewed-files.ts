@@ -104,7 +104,7 @@ export class RenewedFiles {
  */
 async function findLockout(loaded: Credentials, next: Credentials): Promise<Finding | null> {
   const [secret] = loaded.secrets;
-  if (secret !== undefined && !next.secrets.some((one) => Buffer.compare(one, secret) === 0))
+  if (secret !== undefined && !next.secrets.some((kept) => Buffer.compare(kept, secret) === 0))
     return lockout("pg_replica.secret_file", "it lacks the secret that is in use");
   const [before, after] = [loaded.tls, next.tls];
   if (before === null || after === null || (before.cert === after.cert && before.ca === after.ca)) return null;

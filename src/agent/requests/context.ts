@@ -99,7 +99,7 @@ export function targetName(state: ControlState, target: NodeId | null): string {
 export function namedMember(context: CommandContext, node: unknown): Member {
   const state = context.state();
   const id = resolveTarget(state, node);
-  const member = state.members.find((one) => one.id === id);
+  const member = state.members.find((member) => member.id === id);
   if (member !== undefined) return member;
   const names = state.members.map(({ name }) => name).join(", ");
   throw new CommandError("no-node", "no node was named", `The nodes are: ${names}.`, "22023");

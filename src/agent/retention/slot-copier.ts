@@ -112,8 +112,8 @@ export class SlotCopier {
 
   /** A slot that a user created on this standby has its own position, so it cannot stand in for the recorded one. */
   #isNameTaken(name: string): boolean {
-    return [name, displacedName(name, this.#record)].some((one) => {
-      const present = slotNamed(this.#listing.slots, one);
+    return [name, displacedName(name, this.#record)].some((slotName) => {
+      const present = slotNamed(this.#listing.slots, slotName);
       return present !== undefined && !present.isNative && !this.#belongsToCluster(present);
     });
   }

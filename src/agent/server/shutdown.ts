@@ -115,7 +115,7 @@ export class Shutdown {
       .filter(({ kind, id }) => kind === "data" && id !== selfId && id !== primary.id)
       .filter(({ id }) => !gossip.get(id)?.gossip.facts?.lacksVolume);
     const nearby = [...state.members.filter(({ id }) => id === primary.id), ...others]
-      .filter((one) => inSameSite(one, this.#options.config()))
+      .filter((member) => inSameSite(member, this.#options.config()))
       .map(({ name }) => name);
     const suspects = others.filter(({ id }) => gossip.get(id)?.gossip.facts?.differs).map(({ name }) => name);
     const intent: RejoinIntent = {

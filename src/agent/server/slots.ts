@@ -97,7 +97,7 @@ export class SlotKeeper {
   isCascaded(id: NodeId): boolean {
     const state = this.#options.state();
     const upstream = this.#options.gossip.get(id)?.gossip.upstream;
-    const isStandby = state.members.some((one) => one.name === upstream && one.id !== currentHolder(state));
+    const isStandby = state.members.some((member) => member.name === upstream && member.id !== currentHolder(state));
     return isStandby && memberById(state, id)?.tags.replicatefrom !== undefined;
   }
 

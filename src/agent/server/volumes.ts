@@ -188,7 +188,7 @@ export class VolumeMonitor {
     try {
       let records = await this.#judge(probes);
       const wasPresent = (id: string) =>
-        (this.#records.find((one) => one.id === id)?.condition ?? "present") === "present";
+        (this.#records.find((record) => record.id === id)?.condition ?? "present") === "present";
       if (records.some(({ id, condition }) => condition !== "present" && wasPresent(id))) {
         await sleep(clock, confirmMs);
         records = await this.#judge(probes);

@@ -21,12 +21,12 @@ export interface Survey<T> {
 export async function survey<T>(dsn: string | null, ask: (dsn: string) => Promise<T>): Promise<Survey<T>> {
   const failures: string[] = [];
   const refusing: string[] = [];
-  const answers = (dsn === null ? [] : expandHosts(dsn)).map((one) =>
-    ask(one).then(
+  const answers = (dsn === null ? [] : expandHosts(dsn)).map((hostDsn) =>
+    ask(hostDsn).then(
       (server) => [server],
       (error: unknown) => {
-        failures.push(`${serverName(one)}: ${describeError(error)}`);
-        if (isRefusal(error)) refusing.push(serverName(one));
+        failures.push(`${serverName(hostDsn)}: ${describeError(error)}`);
+        if (isRefusal(error)) refusing.push(serverName(hostDsn));
         return [];
       },
     ),

@@ -182,7 +182,7 @@ function planOf(
 }
 
 function hostsOf({ dsn }: Upstream): Array<Pick<Member, "name" | "dsn">> {
-  return dsn === null ? [] : expandHosts(dsn).map((one) => ({ name: serverName(one), dsn: one }));
+  return dsn === null ? [] : expandHosts(dsn).map((hostDsn) => ({ name: serverName(hostDsn), dsn: hostDsn }));
 }
 
 /** @param source null for the upstream */

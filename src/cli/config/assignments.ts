@@ -59,7 +59,8 @@ export function pathOf(written: string, node?: string): string[] {
   const server = node === undefined ? ["postgresql"] : ["nodes", node];
   // Before a feature had its section, that prefix named a custom parameter.
   const isAdded = featureSections.parts.some(
-    (one) => one.name === section && (rest.length === 0 || one.keys.includes(rest.join("."))),
+    (featureSection) =>
+      featureSection.name === section && (rest.length === 0 || featureSection.keys.includes(rest.join("."))),
   );
   if (!isAdded && !sectionNames.includes(section)) return [...server, ...serverPath(name)];
   if (section === "postgresql") return [...server, ...serverPath(rest.join("."))];

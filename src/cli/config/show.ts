@@ -38,10 +38,12 @@ export async function runDiff(
   const isVersion = (operand: string) => /^\d+$/.test(operand);
   const read = async (operand: string) =>
     (await (isVersion(operand) ? fetchConfig(agent, Number(operand)) : readConfigFile(operand))).document;
-  const one = await read(first ?? String(Math.max(0, version - 1)));
-  const other = await read(second ?? String(version));
+  const firstDocument = await read(first ?? String(Math.max(0, version - 1)));
+  const secondDocument = await read(second ?? String(version));
   const isProposal = first !== undefined && second === undefined && !isVersion(first);
-  const differences = isProposal ? diffDocuments(other, one) : diffDocuments(one, other);
+  const differences = isProposal
+    ? diffDocuments(secondDocument, firstDocument)
+    : diffDocuments(firstDocument, secondDocument);
   const pretty = () => prettyDifferences(differences, terminal) || "no differences";
   terminal.print(formatted(format, differences, differenceTable(differences), pretty));
   if (flags.exitCode && differences.length > 0)

@@ -44,7 +44,7 @@ export function recordVariables({ plan, peers: listed }: Container, environment:
       warnings.push(`warning: ${name} has changed, but applies only when a node is created; ${remedy}`);
   }
   const peers = listed.map(({ name }) => name);
-  for (const name of before?.peers.filter((one) => ![...peers, plan.nodeId].includes(one)) ?? [])
+  for (const name of before?.peers.filter((name) => ![...peers, plan.nodeId].includes(name)) ?? [])
     warnings.push(`warning: PG_REPLICA_PEERS no longer lists "${name}"; only "pg_replica remove" ends a membership`);
   const record = `${JSON.stringify({ salt, values, peers })}\n`;
   try {

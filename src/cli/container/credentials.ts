@@ -26,7 +26,7 @@ export async function enroll({ plan, joinSecret, joinToken }: Container, token: 
   // No member has accepted the join secret, so it may be one that a rotation has revoked. A witness admits nobody.
   const secret = plan.role === "witness" ? null : joinSecret;
   if (isGiven) await installJoinSecret(secret, "refused");
-  const accepted = await withAcceptedVersion(plan, (one) => redeemToken(one, noCertificates, token));
+  const accepted = await withAcceptedVersion(plan, (attempt) => redeemToken(attempt, noCertificates, token));
   if (isGiven) replaceFileDurably(usedTokenFile, idOf(token));
   else await installJoinSecret(secret, "proven");
   return accepted;
@@ -53,7 +53,7 @@ export async function keepCredentials(container: Container, terminal: Terminal):
 async function catchUp(plan: Plan, token: TokenContents, terminal: Terminal): Promise<void> {
   const member = { ...plan, isCreated: true, tokenId: readFileIfThere(usedTokenFile) ?? undefined };
   if (!(await needsNewCredentials(member, token))) return;
-  await withAcceptedVersion(member, (one) => redeemToken(one, noCertificates, token));
+  await withAcceptedVersion(member, (attempt) => redeemToken(attempt, noCertificates, token));
   replaceFileDurably(usedTokenFile, idOf(token));
   terminal.note(`node "${plan.nodeId}" has received the cluster's current credentials`);
 }

@@ -116,10 +116,10 @@ function remove(directory: string): void {
   }
   for (const { name } of linksIn(join(directory, "pg_tblspc"))) {
     const place = join(directory, "pg_tblspc", name);
-    const own = (existsSync(place) ? readdirSync(place) : []).filter((one) =>
-      one.startsWith(`PG_${dataMajor(directory)}_`),
+    const own = (existsSync(place) ? readdirSync(place) : []).filter((entry) =>
+      entry.startsWith(`PG_${dataMajor(directory)}_`),
     );
-    for (const one of own) rmSync(join(place, one), { recursive: true });
+    for (const entry of own) rmSync(join(place, entry), { recursive: true });
   }
   rmSync(directory, { recursive: true });
 }

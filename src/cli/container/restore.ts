@@ -23,7 +23,7 @@ export async function planRestore(
 ): Promise<{ plan: Plan; restore: object }> {
   const { restorer, restore } = await readRequest(plan, words);
   await restorer.requireUnusedTarget(restore, plan.pgdata);
-  const accepted = await withAcceptedVersion(plan, (one) => restorer.previewRestore(one, restore, terminal));
+  const accepted = await withAcceptedVersion(plan, (attempt) => restorer.previewRestore(attempt, restore, terminal));
   markDurably(restoredMark(plan.pgdata));
   return { plan: accepted, restore };
 }

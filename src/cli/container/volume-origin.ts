@@ -30,7 +30,7 @@ export function judgeVolume(origin: Origin, container: Placement, environment: E
   if (address.toLowerCase() === origin.host.toLowerCase()) return "same";
   // A value that also covers the old host was meant for an earlier change, and has been copied with the volume.
   const isDestination = (variable: string) =>
-    (environment[variable]?.match(/[^\s,]+/g) ?? []).some((one) => isIn(address, one) && !isIn(origin.host, one));
+    (environment[variable]?.match(/[^\s,]+/g) ?? []).some((place) => isIn(address, place) && !isIn(origin.host, place));
   const [isMoved, isCopied] = [isDestination("PG_REPLICA_MOVED_TO"), isDestination("PG_REPLICA_COPIED_TO")];
   if (isCopied) return isMoved || listsOriginal(origin, container) ? "unknown" : "copied";
   const isAlone = origin.otherHosts.length === 0;

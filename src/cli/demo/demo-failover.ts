@@ -60,7 +60,9 @@ export function runCrashRound(cluster: DemoCluster): Promise<FailoverResult> {
     };
     await cluster.waitFor("a new primary", isNew, deadlineMs);
     const { server } = await waitForWriter(cluster, writer, performance.now());
-    const first = writer.acknowledged.find((one) => one.server === server && one.sentMs >= faultMs) as Acknowledgement;
+    const first = writer.acknowledged.find(
+      (write) => write.server === server && write.sentMs >= faultMs,
+    ) as Acknowledgement;
     await cluster.waitForHealthy(deadlineMs);
     const kept = await expectAcknowledged(cluster.node(server), cluster, writer, [keptId]);
     const how = server === old.name ? "it recovered that row itself" : `its agent handed that row to ${server}`;

@@ -111,7 +111,7 @@ async function checkWithoutNode(
   const results = await Promise.all(cliFeatures.parts.map((feature) => feature.checkWithoutNode?.()));
   const checked = results.flatMap((result) => result ?? []);
   if (checked.length === 0) return false;
-  const findings = checked.flatMap((one) => one.findings.map((finding) => ({ node: null, ...finding })));
+  const findings = checked.flatMap((report) => report.findings.map((finding) => ({ node: null, ...finding })));
   const verdicts = checked.map(({ subject, findings: own }) =>
     own.some(({ level }) => level === "error")
       ? `The ${subject} does not work.`
@@ -119,7 +119,8 @@ async function checkWithoutNode(
   );
   const summary = `${verdicts.join(" ")} To check the cluster, run this command on a node.`;
   const problems = groupByCause(findings);
-  const pretty = () => [printable(summary), ...problems.map((one) => prettyProblem(one, terminal))].join("\n\n");
+  const pretty = () =>
+    [printable(summary), ...problems.map((problem) => prettyProblem(problem, terminal))].join("\n\n");
   terminal.print(formatted(format, { summary, findings }, tableOf(findings), pretty));
   failIfAny(problems.filter(({ level }) => level === "error" || isStrict));
   return true;

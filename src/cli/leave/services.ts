@@ -31,7 +31,7 @@ export function planServer({ pgdata, configFile }: LocalNode, bindir: string): P
     return { pgdata, bindir, configFile, fileDirectory, debianCluster: null };
   }
   const major = dataMajor(pgdata) ?? 0;
-  const listed = debianClusters().find((one) => one.pgdata === pgdata && one.id.startsWith(`${major}/`));
+  const listed = debianClusters().find((cluster) => cluster.pgdata === pgdata && cluster.id.startsWith(`${major}/`));
   const debianCluster = listed?.id ?? `${major}/${listingName}`;
   const target = debianFile(debianCluster, "postgresql.conf");
   if (listed === undefined && existsSync(target) && !isListing(listingDirectory(major))) {

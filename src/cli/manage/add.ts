@@ -28,7 +28,7 @@ export async function runAdd(agent: AgentClient, dsn: string, options: AddOption
 
 async function waitUntilVoter(agent: AgentClient, node: string, id: number | null, deadlineMs: number): Promise<void> {
   const wait = await waitUntil(deadlineMs, pollMs, async () => {
-    const member = (await readView(agent)).members.find((one) => one.id === id);
+    const member = (await readView(agent)).members.find((member) => member.id === id);
     if (member === undefined) return "it is not a member";
     if (member.raftRole === "learner" && streamsWithoutConnections(member)) return `it ${withoutConnectionsText}`;
     return ["voter", "leader"].includes(member.raftRole) || `it is ${member.raftRole}, ${member.state}`;

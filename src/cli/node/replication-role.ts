@@ -65,7 +65,7 @@ function passwordOf(flags: NodeFlags, user: string): string | null {
     findPassword(withParameters(flags.advertiseDsn ?? "", { user, dbname })),
   );
   const [password] = found;
-  if (typeof password === "string" && found.every((one) => one === password)) return password;
+  if (typeof password === "string" && found.every((other) => other === password)) return password;
   throw new CliError(
     "no-password",
     `could not find a password for role "${user}"`,

@@ -38,7 +38,7 @@ export type StandbyInitFlags = NodeFlags &
 
 export function asksForStandbyCluster(flags: StandbyInitFlags): boolean {
   return [flags.upstream, flags.upstreamSlot, flags.restoreCommand, flags.cloneCommand, flags.maxRate].some(
-    (one) => one !== undefined,
+    (flag) => flag !== undefined,
   );
 }
 

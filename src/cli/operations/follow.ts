@@ -31,7 +31,7 @@ export async function follow(
     const view = await readView(agent).catch(unableBecause);
     let problem = isUnable(view) ? view.why : "the node has no contact with a majority";
     if (!isUnable(view)) {
-      const operation = view.operations?.find((one) => one.id === id);
+      const operation = view.operations?.find((operation) => operation.id === id);
       if (operation === undefined) problem = "the node does not know it";
       else {
         onRecord?.(operation);

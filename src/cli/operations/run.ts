@@ -42,7 +42,7 @@ const started = (id: number) => `operation ${id} has started, and continues if t
 
 /** Returns why the cluster cannot run operations, or null if this one has started. */
 async function start(agent: AgentClient, id: number, plan: Plan, terminal: Terminal): Promise<string | null> {
-  const isOurs = (one: Operation) => one.id === id && isDeepStrictEqual(one.plan, plan);
+  const isOurs = (operation: Operation) => operation.id === id && isDeepStrictEqual(operation.plan, plan);
   const isDone = async () => (await readView(agent)).operations?.some(isOurs) === true;
   try {
     await propose(

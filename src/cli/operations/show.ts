@@ -54,7 +54,7 @@ export async function runShow(id: number | undefined, flags: ShowFlags, terminal
 
 /** @param id undefined for the newest */
 export function operationIn({ operations = [] }: NodeView, id: number | undefined): Operation {
-  const found = operations.findLast((one) => id === undefined || one.id === id);
+  const found = operations.findLast((operation) => id === undefined || operation.id === id);
   if (found !== undefined) return found;
   const message = id === undefined ? "no operation has been started" : `there is no operation ${id}`;
   throw new CliError("no-operation", message, "See pg_replica operation list.");

@@ -54,7 +54,7 @@ export function convertPatroni(sources: readonly Entry[]): Conversion {
   });
   const options = new Map(nodes.map((node) => [node.name, adoptionOptions(node, nodes)]));
   const unmapped = sources.flatMap((source) =>
-    source.leftovers(whyUnmapped).map((one) => ({ file: source.file, ...one })),
+    source.leftovers(whyUnmapped).map((leftover) => ({ file: source.file, ...leftover })),
   );
   return { document, unmapped, notes: [...new Set(notes)], options };
 }

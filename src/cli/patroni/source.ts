@@ -59,7 +59,8 @@ export class Entry {
     if (this.#reason === undefined && (this.#isUsed || !this.exists)) return [];
     const path = this.path.join(".");
     const reason = this.#reason ?? explain(path);
-    if (reason === undefined && isMapping(this.value)) return this.children().flatMap((one) => one.leftovers(explain));
+    if (reason === undefined && isMapping(this.value))
+      return this.children().flatMap((child) => child.leftovers(explain));
     return [{ path, reason: reason ?? "no equivalent" }];
   }
 }

@@ -46,7 +46,9 @@ export async function planAdoption(draft: Plan, flags: SetupFlags): Promise<Plan
 function findServer({ adopt, pgdata }: SetupFlags): Pick<Plan, "pgdata" | "configFile" | "debianCluster"> {
   const clusters = debianClusters();
   const id = typeof adopt === "string" ? adopt.replace(/^(\d+)-/, "$1/") : undefined;
-  const matches = clusters.filter((one) => one.id === (id ?? one.id) && one.pgdata === (pgdata ?? one.pgdata));
+  const matches = clusters.filter(
+    (cluster) => cluster.id === (id ?? cluster.id) && cluster.pgdata === (pgdata ?? cluster.pgdata),
+  );
   const [match] = matches;
   if (match !== undefined && matches.length === 1) {
     return { pgdata: match.pgdata, configFile: debianFile(match.id, "postgresql.conf"), debianCluster: match.id };
@@ -55,7 +57,7 @@ function findServer({ adopt, pgdata }: SetupFlags): Pick<Plan, "pgdata" | "confi
   throw new CliError(
     "no-server",
     matches.length === 0 ? "could not find the cluster to adopt" : "this machine has several clusters",
-    `Use ${[...clusters.map((one) => `"--adopt ${one.id}"`), '"--adopt -D DIRECTORY"'].join(" or ")}.`,
+    `Use ${[...clusters.map((cluster) => `"--adopt ${cluster.id}"`), '"--adopt -D DIRECTORY"'].join(" or ")}.`,
   );
 }
 

@@ -112,7 +112,7 @@ export function setAsideDirectory(id: string): string {
 
 /** Leaves the cluster alone if it has been put to use since an earlier run of setup stopped it. */
 function setAside(id: string, port: number, terminal: Terminal): void {
-  const cluster = debianClusters().find((one) => one.id === id);
+  const cluster = debianClusters().find((cluster) => cluster.id === id);
   if (cluster === undefined || cluster.isRunning || cluster.port !== port || !isUnused(cluster)) return;
   if (readFileIfThere(debianFile(id, "start.conf")) !== `${startModeMarker}\nmanual\n`) return;
   if (existsSync(setAsideDirectory(id))) return;

@@ -60,7 +60,7 @@ function connectUnits(major: number, adopted: string | undefined): void {
   if (queryProgram("systemctl", "cat", "postgresql.service") === null) return;
   // A major upgrade moves the node's entry, but cannot write units.
   const majors = Array.from({ length: Math.max(newestMajor - major, 0) + 1 }, (_, step) => major + step);
-  const clusters = majors.map((one) => `${one}/${listingName}`);
+  const clusters = majors.map((version) => `${version}/${listingName}`);
   if (adopted !== undefined) clusters.unshift(adopted);
   const instances = clusters.map((id) => `postgresql@${id.replace("/", "-")}.service`);
   for (const unit of instances) writeDropIn(`${unit}.d/pg_replica.conf`, forwarder);
@@ -84,7 +84,10 @@ WantedBy=postgresql.service
 /** Undoes `connectUnits`, from systemd's next reload on. */
 export function disconnectUnits(): void {
   const forwarders = readdirSync(unitDirectory).filter((name) => /^postgresql@.*\.service\.d$/.test(name));
-  for (const name of [...forwarders.map((one) => `${one}/pg_replica.conf`), "pg_replica.service.d/debian.conf"]) {
+  for (const name of [
+    ...forwarders.map((forwarder) => `${forwarder}/pg_replica.conf`),
+    "pg_replica.service.d/debian.conf",
+  ]) {
     const path = `${unitDirectory}/${name}`;
     if (!existsSync(path)) continue;
     rmSync(path);

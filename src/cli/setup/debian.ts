@@ -55,6 +55,6 @@ export function isUnused({ pgdata }: DebianCluster): boolean {
 }
 
 export function stopDebianCluster(id: string): void {
-  const cluster = debianClusters().find((one) => one.id === id);
+  const cluster = debianClusters().find((cluster) => cluster.id === id);
   if (cluster?.isRunning) runSystemCommand("pg_ctlcluster", ...id.split("/"), "stop");
 }

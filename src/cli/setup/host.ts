@@ -92,7 +92,9 @@ function addressHint(): string {
 }
 
 function localAddresses() {
-  return Object.entries(networkInterfaces()).flatMap(([device, all = []]) => all.map((one) => ({ ...one, device })));
+  return Object.entries(networkInterfaces()).flatMap(([device, all = []]) =>
+    all.map((address) => ({ ...address, device })),
+  );
 }
 
 /** Connecting a UDP socket consults the routing table without sending anything. */

@@ -149,7 +149,9 @@ async function findFullVolume({ isWitness, pgdata, stateDir }: LocalNode): Promi
 /** Installing PostgreSQL's package again creates a cluster on the first free port. */
 export async function findDisplacement(node: LocalNode): Promise<Condition | null> {
   if (node.isWitness || (await isRunning(node))) return null;
-  const other = debianClusters().find((one) => one.isRunning && one.port === node.port && one.pgdata !== node.pgdata);
+  const other = debianClusters().find(
+    (cluster) => cluster.isRunning && cluster.port === node.port && cluster.pgdata !== node.pgdata,
+  );
   if (other === undefined) return null;
   return {
     kind: "displaced",

@@ -66,7 +66,11 @@ async function planPlace(flags: SetupFlags, saved: Plan): Promise<Plan> {
   const { address = host, port = now.port, raftPort = now.raftPort, httpPort = now.httpPort } = flags;
   const plan = { ...saved, address, port, raftPort, httpPort };
   if (address !== host) await requireIdentity(plan);
-  const held = [now, saved].flatMap((one) => [one.raftPort, one.httpPort, ...(node.isWitness ? [] : [one.port])]);
+  const held = [now, saved].flatMap((ports) => [
+    ports.raftPort,
+    ports.httpPort,
+    ...(node.isWitness ? [] : [ports.port]),
+  ]);
   await requireFreePorts({ ...plan, debianCluster: undefined }, held);
   return plan;
 }
@@ -223,7 +227,8 @@ function requireNewDirectory({ pgdata, role }: Plan): void {
 
 /** Returns the unused Debian cluster that has to give up the port. */
 function displacedCluster({ port, role }: Plan): string | undefined {
-  const cluster = role === "witness" ? undefined : debianClusters().find((one) => one.port === port && isActive(one));
+  const cluster =
+    role === "witness" ? undefined : debianClusters().find((cluster) => cluster.port === port && isActive(cluster));
   if (cluster === undefined || isUnused(cluster)) return cluster?.id;
   const adopt = role === "first" ? "to make it the first node" : "if it is a standby of the cluster's database";
   throw new CliError(

@@ -32,7 +32,7 @@ export async function runTokenCreate(
   const listed = format === "pretty" ? [] : await agent.call("listTokens");
   // The node may not have applied the token's entry yet.
   const expires =
-    listed.find((one) => one.id === id)?.expires ?? new Date(Date.now() + limits.ttl * 1000).toISOString();
+    listed.find((token) => token.id === id)?.expires ?? new Date(Date.now() + limits.ttl * 1000).toISOString();
   const created = { token, id, expires, uses: limits.uses };
   terminal.print(formatted(format, created, [Object.keys(created), [created]], () => token));
 }

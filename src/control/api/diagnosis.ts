@@ -140,8 +140,8 @@ function memberFindings(member: MemberView, view: NodeView): readonly Finding[] 
     const fix = lockoutHint({ ...view, members: [member] }) ?? wayOutOfAbsence(name, view);
     return [down(`the agent is unreachable${cause}`, fix)];
   }
-  const findings = [...(member.findings ?? [noResults]), ...(member.mismatches ?? [])].map((one) =>
-    withPeerFix(one, view),
+  const findings = [...(member.findings ?? [noResults]), ...(member.mismatches ?? [])].map((finding) =>
+    withPeerFix(finding, view),
   );
   if (streamsWithoutConnections(member))
     return [warning("node", name, `the standby ${withoutConnectionsText}`, "Wait for that transaction."), ...findings];

@@ -129,7 +129,7 @@ function judge(
   rehearsal: Rehearsal,
 ): CandidateVerdict {
   const { name } = member;
-  const flawOf = (one: MemberView) => whyUnfit(one, group, view, rehearsal.state);
+  const flawOf = (peer: MemberView) => whyUnfit(peer, group, view, rehearsal.state);
   const flaw = flawOf(member);
   // Any electable node can become the standby leader, and no election can be rehearsed without a position.
   if (flaw !== null || view.standbyCluster !== undefined || member.role !== "standby") return { obstacle: flaw };
@@ -208,9 +208,9 @@ function areLinked(a: Linked, b: Linked): boolean {
  * Every such group is contained in one of the result. Without a broken link, the result is the one group of all.
  */
 export function linkedGroups<T extends Linked>(members: readonly T[]): Array<readonly T[]> {
-  const split = members.find((one) => members.some((other) => !areLinked(one, other)));
+  const split = members.find((member) => members.some((other) => !areLinked(member, other)));
   if (split === undefined) return [members];
-  const others = members.filter((one) => one !== split);
-  const withSplit = linkedGroups(others.filter((one) => areLinked(one, split))).map((group) => [split, ...group]);
+  const others = members.filter((member) => member !== split);
+  const withSplit = linkedGroups(others.filter((member) => areLinked(member, split))).map((group) => [split, ...group]);
   return [...withSplit, ...linkedGroups(others)];
 }

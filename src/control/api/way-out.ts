@@ -58,7 +58,7 @@ function withoutPrimary(view: NodeView): string {
   const binding = bindingRules(view);
   // No other node could open either, whatever loss is accepted.
   const isBound =
-    chosen && binding.some((rule) => !standbys.some((one) => rule === "strict" || inOtherSites(one, chosen)));
+    chosen && binding.some((rule) => !standbys.some((standby) => rule === "strict" || inOtherSites(standby, chosen)));
   const remedies = [
     ...(chosen && !isBound
       ? [`see the server log on ${chosen.name}, and check that the standbys can connect to it`]

@@ -264,7 +264,7 @@ function updateMember(state: ControlState, command: CommandOf<"updateMember">, p
   }
   if (sameMember(known, member)) return accept(state, { ok: true, nodeId: member.id });
   const kept = withMaintenanceOf(known, member);
-  const next = { ...state, members: state.members.map((one) => (one.id === member.id ? kept : one)) };
+  const next = { ...state, members: state.members.map((other) => (other.id === member.id ? kept : other)) };
   const text = `Node ${member.name} announced a new address, connection string or tags.`;
   return accept(note(next, command, place, null, member.name, text), { ok: true, nodeId: member.id });
 }

@@ -107,7 +107,7 @@ export function unreplicatedFrom(
     return tokensEqual(reported.token, token) && reported.timeline === timeline ? [reported.replayLsn] : [];
   });
   const lsn = positions
-    .filter((one) => one !== null)
+    .filter((position) => position !== null)
     .sort(compareLsn)
     .at(-1);
   return timeline === null || lsn === undefined ? null : { timeline, lsn };

@@ -204,7 +204,7 @@ function insteadOfUnreachable(
   const { state, now, phaseSinceMs } = input;
   if (recruit.reason !== "not-renewed" || recruit.target === null) return null;
   if (first.member.id !== state.lastGranted?.holder) return null;
-  const complete = eligible.filter((one) => one !== first && hasEveryCommit(input, one));
+  const complete = eligible.filter((candidate) => candidate !== first && hasEveryCommit(input, candidate));
   if (complete.length > 0) return { chosen: preferred(input, recruit, complete), remark: "" };
   const limitMs = Math.max(holderWaitMs(state.leaseMs), input.gossip.get(first.member.id)?.gossip.crashWaitMs ?? 0);
   if (now - Math.max(phaseSinceMs, lastAdvanceMs(state, input.gossip)) > limitMs) return null;
@@ -224,7 +224,9 @@ function afterFailedPromotions(
 ): Candidate | null {
   const lastTwo = input.state.promotions.slice(-2);
   const hasFailedTwice = lastTwo.every(({ holder, forkLsn }) => holder === first.member.id && forkLsn === null);
-  const others = eligible.filter((one) => one !== first && tokensEqual(one.report.token, first.report.token));
+  const others = eligible.filter(
+    (candidate) => candidate !== first && tokensEqual(candidate.report.token, first.report.token),
+  );
   if (lastTwo.length < 2 || !hasFailedTwice || others.length === 0 || isForHolderOnly(input, recruit)) return null;
   const next = preferred(input, recruit, others);
   return isWithinLag(input, recruit, first, next) ? next : null;
@@ -242,14 +244,14 @@ function healthierCandidate(
   eligible: readonly Candidate[],
 ): Candidate | null {
   if (first.member.id === recruit.target) return null;
-  const mayLoseCommits = !eligible.some((one) => hasEveryCommit(input, one));
+  const mayLoseCommits = !eligible.some((candidate) => hasEveryCommit(input, candidate));
   const fitter = eligible.filter(
-    (one) =>
-      byFitness(input, one, first, handicapWorthLossOf) < 0 &&
-      compareHandicaps(handicapWorthLossOf(input, one.member), handicapWorthLossOf(input, first.member)) < 0 &&
-      tokensEqual(one.report.token, first.report.token) &&
-      isWithinLag(input, recruit, first, one) &&
-      (mayLoseCommits || hasEveryCommit(input, one) || judgeCrash(input, recruit, one).waits),
+    (candidate) =>
+      byFitness(input, candidate, first, handicapWorthLossOf) < 0 &&
+      compareHandicaps(handicapWorthLossOf(input, candidate.member), handicapWorthLossOf(input, first.member)) < 0 &&
+      tokensEqual(candidate.report.token, first.report.token) &&
+      isWithinLag(input, recruit, first, candidate) &&
+      (mayLoseCommits || hasEveryCommit(input, candidate) || judgeCrash(input, recruit, candidate).waits),
   );
   return fitter.sort((a, b) => byFitness(input, a, b, handicapWorthLossOf) || byRank(input, a, b))[0] ?? null;
 }
@@ -272,10 +274,10 @@ function chooseInQuorumMode(input: LeaderInput, recruit: Recruit, { counted, can
   const electable = proven.filter(({ member }) => isElectable(member));
   const first = best(proven);
   const { name, tags } = first.member;
-  const choiceOf = (one: Candidate, ifBehind: string): Choice => ({
+  const choiceOf = (candidate: Candidate, ifBehind: string): Choice => ({
     // The log records whose WAL the node really continues, so it needs the position as reported.
-    chosen: candidates[proven.indexOf(one)] as Candidate,
-    remark: comparePositions(one.report, first.report) < 0 ? ifBehind : "",
+    chosen: candidates[proven.indexOf(candidate)] as Candidate,
+    remark: comparePositions(candidate.report, first.report) < 0 ? ifBehind : "",
   });
   if (recruit.allowDataLoss && electable.length > 0)
     return choiceOf(preferred(input, recruit, electable), `An operator accepted the loss of commits that ${name} has.`);
@@ -284,9 +286,9 @@ function chooseInQuorumMode(input: LeaderInput, recruit: Recruit, { counted, can
   const mayPassOver = input.state.durability.inForce !== null && recruit.waitLsn === null;
   const notAheadOf = ({ report }: Candidate) => counted.filter((other) => comparePositions(other.report, report) <= 0);
   const better = electable
-    .filter((one) => mayPassOver && (usual === undefined || bySuitability(input, recruit, one, usual) < 0))
+    .filter((candidate) => mayPassOver && (usual === undefined || bySuitability(input, recruit, candidate, usual) < 0))
     .sort((a, b) => bySuitability(input, recruit, a, b) || byRank(input, a, b));
-  const chosen = better.find((one) => tooFew(input, notAheadOf(one)) === null) ?? usual;
+  const chosen = better.find((candidate) => tooFew(input, notAheadOf(candidate)) === null) ?? usual;
   if (chosen !== undefined) return choiceOf(chosen, `Node ${name} has more WAL, but no further acknowledged commit.`);
   const remedy = tags.nofailover ? `remove the ${tags.delayed ? "delay" : "tag"}` : "end the maintenance";
   return { why: `${name} has the best position but ${whyNotElectable(first.member)}; ${remedy} or allow data loss` };

@@ -41,7 +41,7 @@ export function giveWayAfterAttempts(input: LeaderInput, overdueMs: Millis): Tra
 
 /** Whether the gossip of either node says that it does not hear the other. */
 function areApart({ gossip }: LeaderInput, a: NodeId, b: NodeId): boolean {
-  const misses = (one: NodeId, other: NodeId) => gossip.get(one)?.gossip.unheard?.includes(other) === true;
+  const misses = (listener: NodeId, other: NodeId) => gossip.get(listener)?.gossip.unheard?.includes(other) === true;
   return misses(a, b) || misses(b, a);
 }
 

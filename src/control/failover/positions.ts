@@ -38,7 +38,7 @@ export function electors(input: LeaderInput): readonly Member[] {
 }
 
 export function isActive(input: LeaderInput, id: NodeId): boolean {
-  return id === input.selfId || input.raft.progress.some((one) => one.id === id && one.recentActive);
+  return id === input.selfId || input.raft.progress.some((peer) => peer.id === id && peer.recentActive);
 }
 
 export function heardWithin(input: Pick<LeaderInput, "gossip" | "now">, id: NodeId | null, limitMs: Millis): boolean {

@@ -23,7 +23,9 @@ type Node = Pick<Gossip, "id" | "role" | "token" | "storageVerified"> &
 /** Returns the reason why no healthier node could take over, or null if one could. */
 export function whyNoReplacement(input: ReplacementInput): string | null {
   const { state, selfId, voters, gossip, nowMs } = input;
-  const heard = [...gossip.values()].flatMap((one) => (nowMs - one.receivedAtMs <= state.leaseMs ? [one.gossip] : []));
+  const heard = [...gossip.values()].flatMap((report) =>
+    nowMs - report.receivedAtMs <= state.leaseMs ? [report.gossip] : [],
+  );
   if (isPaused(input, heard)) return "automatic failover is paused";
   // A node that does not hear this one has not been asked to check its storage.
   const asked = heard.map(({ storageVerified, ...node }) =>

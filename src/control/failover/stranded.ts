@@ -81,7 +81,9 @@ function confirmsWith(
   // The successor reduces the set to the standbys that stream, if a majority remains without the others.
   const { voters } = input.raft;
   const isOutside = (id: NodeId) => !durability.members.includes(id) && isActive(input, id) && !onlyVotes(input, id);
-  const left = voters.filter((id) => id === primary.id || confirming.some((one) => one.id === id) || isOutside(id));
+  const left = voters.filter(
+    (id) => id === primary.id || confirming.some((member) => member.id === id) || isOutside(id),
+  );
   const needed = left.length >= majorityOf(voters.length) ? 1 : Math.min(durability.acks, running);
   return confirming.length >= Math.max(1, needed);
 }

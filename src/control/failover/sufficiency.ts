@@ -35,14 +35,14 @@ function graceMs(leaseMs: Millis): Millis {
  * Whether this report is enough for an election, because the node has every commit. In asynchronous mode, a standby
  * that cannot be promoted is not enough: another node will be chosen, so the other reports still matter.
  */
-function sufficesAlone(input: LeaderInput, one: Candidate): boolean {
+function sufficesAlone(input: LeaderInput, candidate: Candidate): boolean {
   const { durability, lastGranted } = input.state;
-  const counts = hasSet(durability) || one.member.id === lastGranted?.holder || isElectable(one.member);
-  return counts && hasEveryCommit(input, one);
+  const counts = hasSet(durability) || candidate.member.id === lastGranted?.holder || isElectable(candidate.member);
+  return counts && hasEveryCommit(input, candidate);
 }
 
 export function tooFew(input: LeaderInput, found: readonly Candidate[]): string | null {
-  if (found.some((one) => sufficesAlone(input, one))) return null;
+  if (found.some((candidate) => sufficesAlone(input, candidate))) return null;
   if (hasSet(input.state.durability)) return tooFewOfSet(input, found);
   if (found.length === 0) return `no data node has reported its position yet; waiting for ${absent(input)}`;
   return tooFewVoters(input, found);
@@ -107,7 +107,7 @@ export function holderAfterRestart(input: LeaderInput, recruit: Recruit, found: 
   if (lastGranted === null || recruit.reason === "switchover") return null;
   // An operator who replaces a primary that no standby can stream from does not want it chosen again.
   if (recruit.reason === "operator" && hasSet(durability)) return null;
-  if (found.some((one) => one.report.followedSinceStart || sufficesAlone(input, one))) return null;
+  if (found.some((candidate) => candidate.report.followedSinceStart || sufficesAlone(input, candidate))) return null;
   if (memberById(input.state, lastGranted.holder) === undefined) return null;
   if (input.reports.get(lastGranted.holder)?.kind === "rejoining") return null;
   const limitMs = hasSet(durability) ? quorumHolderWaitMs(leaseMs) : holderWaitMs(leaseMs);

@@ -80,10 +80,10 @@ export function replacementOfUnreachable(input: LeaderInput): Member | undefined
   const standbys = electors(input).filter(
     ({ id }) =>
       isActive(input, id) &&
-      reports.some((one) => one.gossip.id === id && tokensEqual(one.gossip.token, state.current)),
+      reports.some((report) => report.gossip.id === id && tokensEqual(report.gossip.token, state.current)),
   );
-  const reached = [primary.unreachable, ...reports.map((one) => one.gossip.stalled)].flatMap(
-    (one) => one?.reaches ?? [],
+  const reached = [primary.unreachable, ...reports.map((report) => report.gossip.stalled)].flatMap(
+    (outage) => outage?.reaches ?? [],
   );
   const keepsCommits = (candidate: Member) => {
     if (!hasSet(durability)) return mayHandOverWal(input, primary) || hasCommitsOf(primary, received(candidate));

@@ -41,7 +41,7 @@ function removeReplaced(input: LeaderInput): LeaderAction | null {
 
 /** Completes a requested removal once commits no longer wait for the node. */
 function removeLeaving({ state }: LeaderInput): LeaderAction | null {
-  const id = state.leaving.find((one) => !state.durability.members.includes(one));
+  const id = state.leaving.find((leaver) => !state.durability.members.includes(leaver));
   return id === undefined ? null : { type: "propose", command: { type: "removeMember", id } };
 }
 
@@ -104,13 +104,13 @@ function passOnLeadership(input: LeaderInput): LeaderAction | null {
 }
 
 function addVoter(input: LeaderInput): LeaderAction | null {
-  const id = input.raft.learners.find((one) => {
-    const member = memberById(input.state, one);
+  const id = input.raft.learners.find((learner) => {
+    const member = memberById(input.state, learner);
     return (
       member !== undefined &&
       !member.tags.novote &&
-      !isAway(input, one) &&
-      hasLog(input, one) &&
+      !isAway(input, learner) &&
+      hasLog(input, learner) &&
       (member.kind === "witness" || hasWal(input, member))
     );
   });
@@ -119,7 +119,7 @@ function addVoter(input: LeaderInput): LeaderAction | null {
 }
 
 function hasLog(input: LeaderInput, id: number): boolean {
-  const progress = input.raft.progress.find((one) => one.id === id);
+  const progress = input.raft.progress.find((peer) => peer.id === id);
   return progress?.recentActive === true && input.raft.lastIndex - progress.match <= logSlack;
 }
 

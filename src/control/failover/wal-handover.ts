@@ -60,7 +60,9 @@ export function whyWalHandoverIsAwaited(input: LeaderInput, recruit: Recruit, ch
     member.id === chosen.member.id ||
     member.id === recruit.target ||
     (isElectable(member) && comparePreference(state, member, chosen.member) < 0);
-  const behind = positionsOf(input, dataVoters(input)).find((one) => matters(one) && lacks(one, offer));
+  const behind = positionsOf(input, dataVoters(input)).find(
+    (candidate) => matters(candidate) && lacks(candidate, offer),
+  );
   return behind === undefined ? null : `waiting a moment for ${behind.member.name} to fetch the last primary's WAL`;
 }
 

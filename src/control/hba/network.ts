@@ -27,7 +27,7 @@ export function formatNetwork(familyAndBits: string): string {
   const [size, bits = ""] = familyAndBits.split(":");
   const [group, radix, separator] = size === "32" ? [/.{8}/g, 10, "."] : [/.{16}/g, 16, ":"];
   const groups = bits.padEnd(Number(size), "0").match(group) ?? [];
-  return `${groups.map((one) => Number.parseInt(one, 2).toString(radix)).join(separator)}/${bits.length}`;
+  return `${groups.map((digits) => Number.parseInt(digits, 2).toString(radix)).join(separator)}/${bits.length}`;
 }
 
 export function networkContains(network: string, other: string): boolean {

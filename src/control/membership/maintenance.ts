@@ -21,7 +21,7 @@ export function maintenance(state: ControlState, command: CommandOf<"maintenance
   }
   const { maintenance: _, ...rest } = member;
   const changed: Member = on ? { ...rest, maintenance: { sinceMs: command.atMs } } : rest;
-  const next = { ...state, members: state.members.map((one) => (one.id === id ? changed : one)) };
+  const next = { ...state, members: state.members.map((other) => (other.id === id ? changed : other)) };
   const text = on
     ? `Node ${member.name} was taken out for maintenance by a command on node ${command.by}.`
     : `The maintenance of node ${member.name} was ended by a command on node ${command.by}.`;

@@ -49,7 +49,7 @@ export function recordStep(state: ControlState, command: CommandOf<StepCommand["
 /** The runner completes the cancellation. Canceling an operation that has ended only dismisses the warnings about it. */
 export function cancelOperation(state: ControlState, command: CommandOf<"cancelOperation">): Applied {
   const { id, requestedBy: canceledBy, atMs } = command;
-  const operation = state.operations?.find((one) => one.id === id);
+  const operation = state.operations?.find((operation) => operation.id === id);
   if (operation === undefined) return refuse(state, "no-operation", `there is no operation ${id}`);
   if (operation.status === "succeeded" && leftovers(operation).length === 0) {
     return refuse(state, "no-operation", `${operationName(operation)} has already succeeded`);
@@ -80,7 +80,7 @@ function withOperation(state: ControlState, operation: Operation): ControlState 
   const isOver = stop?.operation === operation.id && operation.status !== "running";
   return {
     ...(isOver ? running : state),
-    operations: (state.operations ?? []).map((one) => (one.id === operation.id ? operation : one)),
+    operations: (state.operations ?? []).map((other) => (other.id === operation.id ? operation : other)),
   };
 }
 

@@ -37,7 +37,8 @@ export function lastAdvanceMs(
   const sources = [lastGranted, promotions.findLast(({ hasOpened }) => hasOpened === true)];
   const times = members.filter(isElectable).flatMap(({ id }) => {
     const advance = gossip.get(id)?.advance;
-    const counts = advance && sources.some((one) => one && one.holder !== id && tokensEqual(one.token, advance.token));
+    const counts =
+      advance && sources.some((source) => source && source.holder !== id && tokensEqual(source.token, advance.token));
     return counts ? (advance.atMs ?? []) : [];
   });
   return Math.max(...times);

@@ -62,6 +62,6 @@ function thinned(marks: readonly CommitMark[], nowMs: Millis): readonly CommitMa
 
 /** Bounds the age of the oldest commit that a standby at `lsn` lacks. Both are 0 if it has all that were reported. */
 export function ageOfMissing({ marks, workedMs }: CommitHistory, lsn: Lsn): { leastMs: Millis; mostMs: Millis } {
-  const mark = marks.find((one) => compareLsn(one.lsn, lsn) > 0);
+  const mark = marks.find((mark) => compareLsn(mark.lsn, lsn) > 0);
   return { leastMs: workedMs - (mark?.byMs ?? workedMs), mostMs: workedMs - (mark?.afterMs ?? workedMs) };
 }

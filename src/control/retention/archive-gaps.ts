@@ -18,7 +18,9 @@ export function reportedDamage({ history, promotions }: ControlState): Array<{ t
   return history.flatMap((entry) => {
     const lsn = entry.fact?.kind === "archiveGap" ? entry.fact.damagedAfter : undefined;
     if (lsn === undefined) return [];
-    const timeline = promotions.findLast((one) => one.timeline !== null && one.token.index < entry.index)?.timeline;
+    const timeline = promotions.findLast(
+      (promotion) => promotion.timeline !== null && promotion.token.index < entry.index,
+    )?.timeline;
     return timeline ? [{ timeline, lsn }] : [];
   });
 }

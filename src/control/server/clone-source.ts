@@ -66,7 +66,7 @@ export function chooseCloneSources<T extends CloneStandby>(
   if (wantsRepository) sources.push({ kind: "repository" });
   const [standby] = standbys
     .filter(({ node }) => requested === node || !request.suspects?.includes(node))
-    .filter((one) => (isAutomatic ? isPreferred(one) : requested === "standby" || requested === one.node))
+    .filter((standby) => (isAutomatic ? isPreferred(standby) : requested === "standby" || requested === standby.node))
     .sort((a, b) => Number(isNear(b)) - Number(isNear(a)) || compareLsn(b.replayLsn, a.replayLsn));
   if (standby !== undefined && considersStandbys(request)) sources.push({ kind: "standby", standby });
   if (isAutomatic || isRetry || requested === "primary" || requested === primary) sources.push({ kind: "primary" });

@@ -178,9 +178,9 @@ function hasRoom({ walRoomBytes: room }: Successor): boolean {
 
 /** The successor with the most free WAL space, if any has enough. */
 function roomiest(successors: readonly Successor[]): Successor | null {
-  const roomy = successors.filter((one) => hasRoom(one) && !one.needsConsent);
+  const roomy = successors.filter((successor) => hasRoom(successor) && !successor.needsConsent);
   return roomy.reduce<Successor | null>(
-    (best, one) => (best === null || (one.walRoomBytes ?? 0) > (best.walRoomBytes ?? 0) ? one : best),
+    (best, successor) => (best === null || (successor.walRoomBytes ?? 0) > (best.walRoomBytes ?? 0) ? successor : best),
     null,
   );
 }

@@ -46,7 +46,7 @@ export function whyLeftToOperator(
   // That server may be back only because its update was undone, so a healthy cluster is no proof of the new programs.
   if (last?.failure?.code === "timeout" && last.canceledBy === undefined)
     return `a server did not return in time from ${operationName(last)}`;
-  const sinceUpdate = restarts.filter((one) => isAutomatic(one) && one.updatedAtMs >= installedAtMs);
+  const sinceUpdate = restarts.filter((restart) => isAutomatic(restart) && restart.updatedAtMs >= installedAtMs);
   // Canceling an operation that has failed only dismisses the failure.
   const canceled = sinceUpdate.find(({ status, canceledBy }) => status !== "failed" && canceledBy !== undefined);
   if (canceled !== undefined) return `${operationName(canceled)} was canceled`;

@@ -12,7 +12,8 @@ export type NodeFacts = { readonly [Name in keyof typeof flags]?: true } & {
 };
 
 function blocking(...operations: Operation[]) {
-  return ({ blocks, peer }: Finding) => peer === undefined && operations.some((one) => blocks.includes(one));
+  return ({ blocks, peer }: Finding) =>
+    peer === undefined && operations.some((operation) => blocks.includes(operation));
 }
 
 /** Facts about the node itself, each with the findings that establish it. */

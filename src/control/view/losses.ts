@@ -40,13 +40,13 @@ function tenureLoss(state: ControlState, tenure: Promotion): Report | undefined 
   const node = opened?.node ?? nodeName(state, tenure.holder);
   const isLater = ({ token }: { token: Token | null }) => token !== null && compareTokens(token, tenure.token) > 0;
   if (loss.exact && bytes === 0) {
-    const entry = state.history.find((one) => one.kind === "promote" && isLater(one));
+    const entry = state.history.find((event) => event.kind === "promote" && isLater(event));
     const advice = "They cannot be recovered. Use synchronous_commit = on for transactions that must survive a crash.";
     const text = `The crash of ${node} may have lost the last commits that were made with synchronous_commit = off.`;
     return entry && { node, transactions, atMs: entry.atMs, text, advice };
   }
   if (loss.exact) {
-    const entry = state.history.find((one) => one.kind === "loss" && isLater(one) && one.loss?.bytes === bytes);
+    const entry = state.history.find((event) => event.kind === "loss" && isLater(event) && event.loss?.bytes === bytes);
     const advice = "Copy that WAL before it expires, and read it with pg_waldump.";
     return entry && { node, transactions, atMs: entry.atMs, text: entry.text, advice };
   }

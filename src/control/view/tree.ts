@@ -14,6 +14,6 @@ export function replicationTree<T extends Streamer>(members: readonly T[], root:
   };
   const isCascaded = ({ upstream }: T) => members.some((other) => other !== root && other.name === upstream);
   // The second pass picks up members whose stale reports form a ring.
-  for (const member of [...members.filter((one) => !isCascaded(one)), ...members]) add(member, 1);
+  for (const member of [...members.filter((member) => !isCascaded(member)), ...members]) add(member, 1);
   return depths;
 }

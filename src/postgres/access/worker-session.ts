@@ -122,5 +122,5 @@ export function bindParameters(text: string, values: readonly unknown[]): string
 
 function textOf(value: unknown): string {
   if (!Array.isArray(value)) return String(value);
-  return `{${value.map((one) => (one === null ? "NULL" : `"${String(one).replace(/["\\]/g, "\\$&")}"`)).join(",")}}`;
+  return `{${value.map((element) => (element === null ? "NULL" : `"${String(element).replace(/["\\]/g, "\\$&")}"`)).join(",")}}`;
 }

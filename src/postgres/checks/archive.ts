@@ -146,9 +146,9 @@ async function isForeign(
   // Two promotions from one snapshot write the same history file, but the times in their WAL differ.
   const size = BigInt(readControlFile(pgdata).walSegmentBytes);
   const [name] = (await readdir(join(pgdata, "pg_wal")))
-    .filter((one) => isSegmentName(one) && timelineOf(one) === timeline)
+    .filter((file) => isSegmentName(file) && timelineOf(file) === timeline)
     // A predecessor may have continued the segment in which its timeline was left.
-    .filter((one) => end === undefined || segmentOf(one, size) < end.lsn / size)
+    .filter((file) => end === undefined || segmentOf(file, size) < end.lsn / size)
     .sort();
   const theirs = name === undefined ? null : await fetch(name);
   if (!Buffer.isBuffer(theirs)) return theirs ?? false;

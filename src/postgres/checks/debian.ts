@@ -46,7 +46,9 @@ export async function checkDebianFiles(
 /** The entry has links to the real access rules, but "sed -i" and configuration management replace a link with a file. */
 async function findIgnoredFiles(entry: string, paths: ConfigPaths): Promise<Finding[]> {
   const found = await readdir(entry, { withFileTypes: true });
-  const replaced = authFileKinds.filter((kind) => found.some((one) => one.isFile() && one.name === `pg_${kind}.conf`));
+  const replaced = authFileKinds.filter((kind) =>
+    found.some((entry) => entry.isFile() && entry.name === `pg_${kind}.conf`),
+  );
   const added = found.some(({ name }) => name === "conf.d") ? await readdir(join(entry, "conf.d")) : [];
   if (replaced.length + added.length === 0) return [];
   const { values, fingerprint } = await readStartSettings(paths);

@@ -71,7 +71,7 @@ async function advertisedAddresses({ address, dsn }: Member): Promise<string[]> 
   for (const host of hosts.split(",")) {
     const found = await lookup(host, { all: true }).catch(() => []);
     // A connection to any address in 127/8 comes from 127.0.0.1.
-    addresses.push(...found.map((one) => (one.address.startsWith("127.") ? "127.0.0.1" : one.address)));
+    addresses.push(...found.map((entry) => (entry.address.startsWith("127.") ? "127.0.0.1" : entry.address)));
   }
   return addresses;
 }

@@ -42,7 +42,9 @@ export function isListing(directory: string): boolean {
 /** Brings an existing entry for this data directory up to date. */
 export async function refreshListing(paths: ConfigPaths, major: number, root = debianConfigRoot): Promise<void> {
   const versions = existsSync(root) ? readdirSync(root).filter((name) => /^\d+$/.test(name)) : [];
-  const found = versions.map((version) => listingDirectory(version, root)).find((one) => lists(one, paths.pgdata));
+  const found = versions
+    .map((version) => listingDirectory(version, root))
+    .find((directory) => lists(directory, paths.pgdata));
   if (found === undefined) return;
   const wanted = listingDirectory(major, root);
   if (found !== wanted) {

@@ -126,8 +126,8 @@ class Editor {
     const line =
       closesCycle ??
       (statSync(file).isDirectory()
-        ? lines.find((one) => includesAsFile(one, file))
-        : lines.find((one) => one.file === file && one.number === number));
+        ? lines.find((line) => includesAsFile(line, file))
+        : lines.find((line) => line.file === file && line.number === number));
     if (line === undefined || /^[ \t\r]*(#|$)/.test(line.text)) throw new Error("the file has changed");
     return line;
   }

@@ -96,8 +96,9 @@ function findRejection(output: readonly string[], names: readonly string[], dire
   // An invalid parameter of a library is only a warning: the server would start and ignore it.
   const isAboutSetting = (report: string) => names.some((name) => report.toLowerCase().includes(`"${name}"`));
   const report =
-    reports.find((one) => /invalid|unrecognized|outside the|requires a|cannot be/.test(one) && isAboutSetting(one)) ??
-    reports.find((one) => /^(?:FATAL|postgres):/.test(one));
+    reports.find(
+      (line) => /invalid|unrecognized|outside the|requires a|cannot be/.test(line) && isAboutSetting(line),
+    ) ?? reports.find((line) => /^(?:FATAL|postgres):/.test(line));
   if (report === undefined) throw new Error(`postgres exited unexpectedly: ${output.at(-1)}`);
   if (report.includes(lastLibrary)) return null;
   const [first = "", ...details] = report.split(/\n(?:DETAIL|HINT): +/);

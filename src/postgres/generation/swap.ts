@@ -113,7 +113,7 @@ function retire(pgdata: string, layout: Layout, names: readonly string[], step: 
   const paths = [...walFiles, ...dataDirectoriesOf(layout)];
   for (const volume of new Set(paths.map(dirname))) {
     makeDirectory(retiredOn(volume));
-    for (const path of paths.filter((one) => dirname(one) === volume)) {
+    for (const path of paths.filter((path) => dirname(path) === volume)) {
       moveInto(path, join(retiredOn(volume), basename(path)));
     }
     fsyncDirectory(volume);

@@ -62,7 +62,7 @@ export function findSocket(table: string, files: readonly string[]): SocketSampl
     const inode = /^socket:\[(\d+)]$/.exec(file)?.[1];
     if (inode === undefined) continue;
     const lines = table.split("\n").filter((line) => line.includes(inode));
-    const socket = parseSockets(lines).find((one) => one.file === file);
+    const socket = parseSockets(lines).find((socket) => socket.file === file);
     if (socket) return { probes: socket.probes, retransmits: socket.retransmits, unreadBytes: socket.unreadBytes };
   }
   return null;

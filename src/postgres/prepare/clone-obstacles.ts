@@ -54,7 +54,7 @@ async function* entriesOf(directory: string, absolute: string): AsyncGenerator<r
     for await (const entry of await opendir(absolute, { bufferSize: 512 })) yield [entry.name, entry];
     return;
   }
-  for (const name of (await readdir(absolute)).filter((one) => !relationFile.test(one))) {
+  for (const name of (await readdir(absolute)).filter((name) => !relationFile.test(name))) {
     const found = await lstat(join(absolute, name)).catch((error: unknown) =>
       errorCode(error) === "ENOENT" ? null : Promise.reject(error),
     );

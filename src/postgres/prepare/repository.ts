@@ -27,5 +27,5 @@ export interface RepositoryJob {
 export const cloneRepositories = new Seam<CloneRepository>();
 
 export function cloneRepository(pgdata: string): CloneRepository | null {
-  return cloneRepositories.parts.find((one) => one.isSetUp(pgdata)) ?? null;
+  return cloneRepositories.parts.find((repository) => repository.isSetUp(pgdata)) ?? null;
 }

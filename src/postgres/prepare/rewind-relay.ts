@@ -111,7 +111,7 @@ export class RewindRelay {
  * during the removal.
  */
 function removeLeftovers(prefix: string): void {
-  for (const name of readdirSync(tmpdir()).filter((one) => one.startsWith(prefix))) {
+  for (const name of readdirSync(tmpdir()).filter((name) => name.startsWith(prefix))) {
     const path = join(tmpdir(), name);
     const owner = lstatSync(path, { throwIfNoEntry: false })?.uid;
     if (owner === process.geteuid?.()) rmSync(path, { recursive: true, force: true });

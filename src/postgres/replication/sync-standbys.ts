@@ -109,7 +109,7 @@ async function requireInForce(access: ServerAccess, text: string, deadline: Dead
 /** A base backup also streams through its member's slot, but not under a name in the list, so it does not count. */
 export function isFlushedBy(senders: readonly WalSender[], { members, acks }: SyncList, lsn: Lsn): boolean {
   const flushed = senders.filter(
-    (one) => one.isSynchronous && one.flushLsn !== null && compareLsn(one.flushLsn, lsn) >= 0,
+    (sender) => sender.isSynchronous && sender.flushLsn !== null && compareLsn(sender.flushLsn, lsn) >= 0,
   );
   return members.filter((id) => flushed.some(({ slotName }) => isSlotOf(id, slotName))).length >= acks;
 }

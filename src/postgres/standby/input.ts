@@ -52,7 +52,7 @@ function dsnProblem(dsn: string): UpstreamProblem | null {
     if (dsn.length > maxLength || /\p{Cc}/u.test(dsn)) return invalid("it is too long or contains a control character");
     if (secretsIn(dsn).length > 0) return invalid("it contains a password; use a password file on every node");
     const hosts = expandHosts(dsn).map(parseConninfo);
-    return hosts.every((one) => one.get("host") || one.get("hostaddr")) ? null : invalid("it names no host");
+    return hosts.every((host) => host.get("host") || host.get("hostaddr")) ? null : invalid("it names no host");
   } catch (error) {
     return invalid(describeError(error));
   }

@@ -47,7 +47,7 @@ export async function noteTimelinesInArchive(pgdata: string, { found, foreign }:
 export async function chooseTimeline(pgdata: string, timeline: number): Promise<void> {
   if (timeline <= chosenTimeline(pgdata)) return;
   // The higher limit would also release the files of a lower timeline that was held back.
-  const foreign = timelinesInArchive(pgdata).foreign.filter((one) => one < timeline);
+  const foreign = timelinesInArchive(pgdata).foreign.filter((other) => other < timeline);
   if (foreign.length > 0) discardQueued(pgdata, (name) => foreign.includes(timelineOf(name)));
   const file = openSync(pathIn(pgdata), "r+");
   try {

@@ -48,7 +48,7 @@ export class LastSegments {
     const last = forks.at(-1);
     if (last === undefined) return;
     // Replay has advanced after all, so these are complete segments. A checkpoint queues a file that has no status.
-    for (const name of marked.filter((one) => segmentOf(one, size) < last.lsn / size))
+    for (const name of marked.filter((name) => segmentOf(name, size) < last.lsn / size))
       rmSync(this.#path("archive_status", `${name}.done`), { force: true });
 
     // Newest first, because each file is made from its successor.

@@ -88,7 +88,7 @@ export function hasAbandonedSwitch(historyOf: (timeline: number) => string, time
     if (forkOf(history, timeline) !== null)
       next.push(historyForks(history).find((fork) => fork.lsn > lsn)?.timeline ?? later);
   }
-  return next.some((one) => one > timeline && one !== next.at(-1));
+  return next.some((later) => later > timeline && later !== next.at(-1));
 }
 
 /** Reads files only while the standby has an upstream and gets no WAL. */

@@ -45,10 +45,12 @@ export async function removeWal(pgdata: string, removal: WalRemoval): Promise<nu
   let removed = 0;
   for (const { name, startLsn } of await segmentFiles(pgdata, segmentBytes)) {
     if (parseLsn(startLsn) + BigInt(segmentBytes) > parseLsn(beforeLsn)) break;
-    const own = ["ready", "deferred", "done"].map((status) => `${name}.${status}`).filter((one) => statuses.has(one));
-    if (keepsUnarchived && own.some((one) => !one.endsWith(".done"))) break;
+    const own = ["ready", "deferred", "done"]
+      .map((status) => `${name}.${status}`)
+      .filter((marker) => statuses.has(marker));
+    if (keepsUnarchived && own.some((marker) => !marker.endsWith(".done"))) break;
     await rm(join(pgdata, "pg_wal", name), { force: true });
-    for (const one of own) await rm(join(statusDirectory, one), { force: true });
+    for (const marker of own) await rm(join(statusDirectory, marker), { force: true });
     removed += 1;
   }
   return removed;

@@ -48,7 +48,7 @@ async function perform(
 /** A task that is stopped or blocked in a system call cannot enforce its own time limit, so it is killed after `graceMs`. */
 export async function endAbandonedTasks(stateDir: string, signal: AbortSignal, graceMs = cleanupMs): Promise<void> {
   const killAt = performance.now() + graceMs;
-  for (const pid of runningPids().filter((one) => isAbandoned(one, stateDir))) {
+  for (const pid of runningPids().filter((pid) => isAbandoned(pid, stateDir))) {
     while (isAbandoned(pid, stateDir)) {
       if (performance.now() > killAt + cleanupMs)
         throw new Error(`process ${pid}, a task of the previous agent, does not end; check for a stalled file system`);

@@ -40,10 +40,10 @@ export const nothingLost: Loss = { bytes: 0, transactions: 0, exact: true };
 export function withLoss(state: ControlState, loss: Loss | undefined): readonly Promotion[] {
   const replaced = state.lastGranted?.token ?? null;
   if (loss === undefined || replaced === null) return state.promotions;
-  return state.promotions.map((one) => {
-    if (!tokensEqual(one.token, replaced)) return one;
+  return state.promotions.map((promotion) => {
+    if (!tokensEqual(promotion.token, replaced)) return promotion;
     // Whether the quorum guarantee held is known only at this point.
-    return { ...one, loss, promised: state.durability.inForce !== null && !acceptsLoss(state) };
+    return { ...promotion, loss, promised: state.durability.inForce !== null && !acceptsLoss(state) };
   });
 }
 
@@ -86,7 +86,9 @@ export function loss(state: ControlState, command: CommandOf<"loss">, place: Pla
   }
   if (tenure.loss?.exact === true) return accept(state, { ok: true });
   const measured: Loss = { bytes: bytesBetween(fromLsn, endLsn), transactions, exact: true };
-  const promotions = state.promotions.map((one) => (one === tenure ? { ...one, loss: measured } : one));
+  const promotions = state.promotions.map((promotion) =>
+    promotion === tenure ? { ...promotion, loss: measured } : promotion,
+  );
   const name = nodeName(state, node);
   const sentences = [describeLoss(name, command, measured, tenure.promised === true)];
   if (measured.bytes !== 0 && transactions !== 0) sentences.push(whereKept(state, name, fromLsn));

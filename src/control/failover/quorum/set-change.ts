@@ -129,12 +129,12 @@ function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId, t
 function withoutLeaving(policy: QuorumPolicy, input: LeaderInput, primary: Member): readonly Member[] {
   const { state, raft } = input;
   const { members } = state.durability.target ?? state.durability;
-  const all = state.members.filter((one) => one !== primary && canSync(one));
+  const all = state.members.filter((member) => member !== primary && canSync(member));
   const staying = all.filter(({ id }) => !state.leaving.includes(id));
   const ready = staying.filter(({ id }) => (members.includes(id) ? !isLate(input, id) : hasCaughtUp(input, id)));
   const acksOf = (standbys: readonly Member[]) => strongestSet(policy, primary, standbys, raft.voters)?.acks ?? 0;
   if (acksOf(ready) >= acksOf(staying)) return staying;
-  return all.filter((one) => staying.includes(one) || members.includes(one.id));
+  return all.filter((member) => staying.includes(member) || members.includes(member.id));
 }
 
 /** Measured in leases. A rewind finishes within this time, whereas a re-clone may take hours. */
@@ -295,7 +295,7 @@ export function trackUnsynced(
 /** True if some standbys could confirm commits, and none of them is about to turn out silent too. */
 function hasLiveStandbys(input: Pick<LeaderInput, "state" | "gossip" | "now">): boolean {
   const { state, gossip, now } = input;
-  const streaming = state.members.filter((one) => canSync(one) && isStreaming(state, gossip.get(one.id), now));
+  const streaming = state.members.filter((member) => canSync(member) && isStreaming(state, gossip.get(member.id), now));
   const areHeard = streaming.every(({ id }) => heardWithin(input, id, state.leaseMs / 2));
   return state.phase.kind === "steady" && streaming.length > 0 && areHeard;
 }

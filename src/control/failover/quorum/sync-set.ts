@@ -44,7 +44,7 @@ export function strongestSet(
 export function setDespiteTags(state: ControlState, policy: QuorumPolicy, primary: Member): SyncSet | null {
   const satisfies = (member: Member) => policy.second_site !== "required" || inOtherSites(member, primary);
   const standbys = state.members.filter(
-    (one) => one !== primary && one.kind === "data" && satisfies(one) && !state.leaving.includes(one.id),
+    (member) => member !== primary && member.kind === "data" && satisfies(member) && !state.leaving.includes(member.id),
   );
   return standbys.length === 0 ? null : { members: ids([primary, ...standbys]), acks: 1 };
 }
@@ -92,7 +92,7 @@ export function ruleThatNeeds(state: ControlState, id: NodeId): string | null {
   const primary = memberById(state, currentHolder(state) ?? 0);
   if (policy === undefined || primary === undefined || !state.durability.members.includes(id)) return null;
   const rest = state.members.filter(
-    (one) => one !== primary && one.id !== id && canSync(one) && !state.leaving.includes(one.id),
+    (member) => member !== primary && member.id !== id && canSync(member) && !state.leaving.includes(member.id),
   );
   if (strongestSet(policy, primary, rest, []) !== null) return null;
   return policy.second_site === "required" ? "quorum.second_site" : "quorum.strict";

@@ -32,7 +32,8 @@ export function returnToPreferredSite(input: LeaderInput): LeaderAction | null {
   if (promotion?.interim !== true || state.paused || state.durability.target !== null) return null;
   if (conflictOf(state) !== null) return null;
   const { token, holder } = promotion;
-  const entry = (wanted: string) => state.history.find((one) => one.kind === wanted && tokensEqual(one.token, token));
+  const entry = (wanted: string) =>
+    state.history.find((event) => event.kind === wanted && tokensEqual(event.token, token));
   // Both times come from the primary's clock, so a change of Raft leader does not restart the limit.
   const openForMs = (gossip.get(holder)?.gossip.atMs ?? Number.NaN) - (entry("opened")?.atMs ?? Number.NaN);
   if (!(Math.abs(openForMs) < catchUpLimitMs) || entry("handover") !== undefined) return null;

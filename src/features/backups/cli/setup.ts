@@ -78,7 +78,7 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
     ...(replaced.length > 0 ? [`stop the present archiving on ${replaced.join(", ")}`] : []),
     ...("archive_mode" in parameters &&
     flags.restart &&
-    [...found.values()].some((one) => one.archive_mode.state !== "own")
+    [...found.values()].some((settings) => settings.archive_mode.state !== "own")
       ? ["restart every server in turn for archive_mode, which includes a switchover"]
       : []),
   ];
@@ -102,7 +102,7 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
 }
 
 function canRestore({ backups, recoverable }: Survey, label: string | undefined): boolean {
-  const backup = backups.find((one) => one.label === label);
+  const backup = backups.find((backup) => backup.label === label);
   return backup !== undefined && recoverable.some(({ timeline }) => timeline >= backup.timeline);
 }
 
@@ -183,7 +183,8 @@ function chooseParameters(
   present: Parameters,
   major: number,
 ): Parameters {
-  const some = (name: keyof ArchiveSettings) => [...found.values()].some((one) => one[name].state === "other");
+  const some = (name: keyof ArchiveSettings) =>
+    [...found.values()].some((settings) => settings[name].state === "other");
   return {
     archive_mode: "on",
     archive_command: withOwnCommand(present.archive_command ?? "", archiveCommand, stanza),

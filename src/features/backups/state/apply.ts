@@ -93,10 +93,10 @@ function failJob(
   place: Place,
 ): Applied {
   const { message, atMs, isCanceled } = command;
-  const earlier = ended.failures.find((one) => isSameSort(one.kind, kind));
+  const earlier = ended.failures.find((failure) => isSameSort(failure.kind, kind));
   const doubledMs = earlier === undefined ? firstRetryMs : 2 * (earlier.retryAtMs - earlier.atMs);
   const retryAtMs = atMs + (isCanceled ? longestRetryMs : Math.min(doubledMs, longestRetryMs));
-  const failures = [...ended.failures.filter((one) => one !== earlier), { kind, atMs, message, retryAtMs }];
+  const failures = [...ended.failures.filter((failure) => failure !== earlier), { kind, atMs, message, retryAtMs }];
   const next = { ...state, backups: { ...ended, failures } };
   if (earlier !== undefined) return accept(next);
   return accept(note(next, command, place, null, command.by, `The ${describeJob(kind)} did not complete: ${message}.`));

@@ -89,7 +89,7 @@ export function groupPeriods(periods: readonly Period[], hasWal: (timeline: numb
   const branches: Period[] = [];
   for (const [index, period] of sorted.entries()) {
     const last = branches.at(-1);
-    const branch = sorted.slice(index).find((one) => one.branch !== null)?.branch;
+    const branch = sorted.slice(index).find((later) => later.branch !== null)?.branch;
     if (last !== undefined && last.branch === branch) {
       if (hasWal(period.timeline)) branches[branches.length - 1] = { ...last, timeline: period.timeline };
     } else if (period.branch !== null || hasWal(period.timeline)) {

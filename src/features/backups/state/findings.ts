@@ -36,7 +36,7 @@ export function backupFindings(view: NodeView): Finding[] {
 function repositoryFault<F extends Finding>(ofPrimary: readonly F[], { lastBackup }: BackupsView): F | undefined {
   const problems = ofPrimary.filter(isProblem);
   const find = (check: string, ...subjects: string[]) =>
-    problems.find((one) => one.check === check && subjects.includes(one.subject));
+    problems.find((finding) => finding.check === check && subjects.includes(finding.subject));
   return (
     find("backup", "repository") ??
     // Archiving begins with the restart that `backup setup` may have left to the operator.
@@ -77,19 +77,20 @@ export function backupCause(
 ): PlacedFinding | undefined {
   const { node, check, subject, blocks } = finding;
   if (backups === undefined || !["backup", "archiver"].includes(check)) return undefined;
-  const ofPrimary = all.filter((one) => one.node !== null && one.node === primary);
+  const ofPrimary = all.filter((finding) => finding.node !== null && finding.node === primary);
   const fault = repositoryFault(ofPrimary, backups);
   if (fault?.subject === "repository")
     return node === null || check === "archiver" || subject === "repository" ? fault : undefined;
   if (subject === "archiving") return fault;
   if (subject !== "backup" || !blocks.includes("restore")) return undefined;
   // The missing backup is explained by archiving that has not begun, by removed files, or by an attempt that has failed.
-  const own = (one: PlacedFinding, ...subjects: string[]) => one.check === "backup" && subjects.includes(one.subject);
+  const own = (finding: PlacedFinding, ...subjects: string[]) =>
+    finding.check === "backup" && subjects.includes(finding.subject);
   const hasFailed = backups.failures.some(({ kind }) => kind !== "verify");
   return (
-    ofPrimary.find((one) => own(one, "archive_command")) ??
-    all.find((one) => hasFailed && own(one, "backup") && one.level === "warning") ??
-    ofPrimary.find((one) => own(one, "files")) ??
+    ofPrimary.find((finding) => own(finding, "archive_command")) ??
+    all.find((finding) => hasFailed && own(finding, "backup") && finding.level === "warning") ??
+    ofPrimary.find((finding) => own(finding, "files")) ??
     fault
   );
 }

@@ -19,7 +19,7 @@ export function writerOf(recorded: readonly Period[], timeline: number): string 
 
 /** What precedes a cluster's first timeline is the history that it was built from. */
 export function isForeign(recorded: readonly Period[], timeline: number, clusterId: string): boolean {
-  const isOwn = (one: number) => writerOf(recorded, one) === clusterTag(clusterId);
+  const isOwn = (other: number) => writerOf(recorded, other) === clusterTag(clusterId);
   return !isOwn(timeline) && recorded.some((period) => period.timeline < timeline && isOwn(period.timeline));
 }
 

@@ -87,7 +87,7 @@ export function choosePlan(
   const history = chosen ?? undisputed(historyFor(contents, stop));
   if (history === undefined) throw unreachable(stop, "the repository has no backup");
   const backups = backupsOn(history);
-  const backup = backups.findLast((one) => precedes(one, stop) && one.label === (label ?? one.label));
+  const backup = backups.findLast((backup) => precedes(backup, stop) && backup.label === (label ?? backup.label));
   if (backup === undefined && label !== undefined)
     throw unreachable(stop, `the history of timeline ${history.timeline} has no backup "${label}" before it`);
   if (backup === undefined) {
@@ -121,7 +121,7 @@ function historyFor({ branches }: RepositoryContents, stop: Stop): Branch | unde
     return joined.findLast(({ startedAtMs }) => startedAtMs <= stop.atMs) ?? joined[0];
   }
   const reaching = branches.filter((branch) => {
-    const backup = backupsOn(branch).findLast((one) => precedes(one, stop));
+    const backup = backupsOn(branch).findLast((backup) => precedes(backup, stop));
     return backup !== undefined && segmentAt(branch, stop.lsn) < reachOf(branch, backup).segment;
   });
   const timelines = [...new Set(reaching.map((branch) => timelineAt(branch, stop.lsn)))];

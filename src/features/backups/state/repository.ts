@@ -48,7 +48,7 @@ function whyRefused(name: string, value: string): string | null {
 export function requireValidSettings({ stanza, options }: RepositorySettings): void {
   const problems = Object.entries(options).map(([name, value]) => whyRefused(name, value));
   if (!/^[a-z0-9][\w-]{0,62}$/i.test(stanza)) problems.push('a stanza name has 1 to 63 letters, digits, "_" and "-"');
-  const problem = problems.find((one) => one !== null);
+  const problem = problems.find((problem) => problem !== null);
   if (problem !== undefined) throw new BackupError("bad-repository", problem);
 }
 

@@ -49,7 +49,9 @@ export function dueJob(state: ControlState, nowMs: Millis): JobKind | null {
     lastBackup !== undefined && isDue(verifyMs, lastVerification) && "verify",
   ];
   const isPaused = (kind: JobKind) =>
-    failures.some((one) => isSameSort(one.kind, kind) && one.atMs - 60_000 <= nowMs && nowMs < one.retryAtMs);
+    failures.some(
+      (failure) => isSameSort(failure.kind, kind) && failure.atMs - 60_000 <= nowMs && nowMs < failure.retryAtMs,
+    );
   // Backups that take longer than their interval must not keep a verification waiting for ever.
   const hasVerified = (lastVerification?.atMs ?? 0) > (lastBackup?.atMs ?? 0);
   const ready = due.filter((kind): kind is JobKind => kind !== false && !isPaused(kind));

@@ -33,7 +33,7 @@ export function readTime(text: string): { readonly wholeMs: Millis; readonly fra
   if (parts === undefined) throw ambiguous;
   const { year, month: name = "", day, hour, minute, second = "00", fraction = "", half, zone = "" } = parts;
   const two = (value: unknown) => String(value).padStart(2, "0");
-  const number = months.findIndex((one) => one.startsWith(name.toLowerCase())) + 1 || name;
+  const number = months.findIndex((month) => month.startsWith(name.toLowerCase())) + 1 || name;
   const hours = half === undefined ? hour : (Number(hour) % 12) + (/p/i.test(half) ? 12 : 0);
   const written = `${year}-${two(number)}-${two(day)}T${two(hours)}:${minute}:${second}`;
   const localMs = Date.parse(`${written}Z`);

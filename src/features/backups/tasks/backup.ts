@@ -40,8 +40,8 @@ export async function takeBackup(repository: Repository, node: BackupNode, reque
   const history = { timeline, forks: forksOf(readHistory(pgdata, timeline)) };
   const isUsable = (backup: BackupSet | undefined) => backup !== undefined && isOnHistory(history, backup);
   const readBackups = async () =>
-    (await readInfo(repository, { signal })).findLast((one) => one.systemIdentifier === systemIdentifier)?.backups ??
-    [];
+    (await readInfo(repository, { signal })).findLast((database) => database.systemIdentifier === systemIdentifier)
+      ?.backups ?? [];
   const isResult = (backup: BackupSet) => backup.job === name && isUsable(backup);
 
   const warnings: string[] = [];

@@ -77,7 +77,7 @@ function newestBackup(history: History): RestorePlan["backup"] {
 
 async function survey(repository: Repository, { sourceDsn, systemIdentifier }: Primary) {
   const { databases, newestTimeline } = await readContents(repository);
-  const database = databases.findLast((one) => one.systemIdentifier === systemIdentifier);
+  const database = databases.findLast((database) => database.systemIdentifier === systemIdentifier);
   if (database === undefined)
     throw new BackupError(
       "bad-repository",

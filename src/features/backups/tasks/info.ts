@@ -125,11 +125,11 @@ export async function readInfo(repository: Repository, run?: RunOptions): Promis
   // The index still has the backups that a bucket's lifecycle rule has removed.
   const labels = listed.map(({ label }) => label);
   const present = new Set(await completeBackups(repository, labels, "include", run));
-  const whole = listed.filter(({ label, reference }) => [label, ...reference].every((one) => present.has(one)));
+  const whole = listed.filter(({ label, reference }) => [label, ...reference].every((needed) => present.has(needed)));
   return databases.map(({ id, ...identity }) => ({
     ...identity,
     damaged: whole.flatMap(({ database, error, label }) => (database.id === id && error ? label : [])),
-    incomplete: listed.flatMap((one) => (one.database.id === id && !whole.includes(one) ? one.label : [])),
+    incomplete: listed.flatMap((backup) => (backup.database.id === id && !whole.includes(backup) ? backup.label : [])),
     doubts: new Map(
       whole.flatMap(({ database, label, annotation }) => {
         const doubt = annotation?.[doubtAnnotation];

@@ -52,7 +52,9 @@ export async function restoreOutsideFiles(
 ): Promise<void> {
   const name = archivedName(plan.backup.timeline);
   const { archiveId = "" } =
-    (await readDatabases(repository, run)).findLast((one) => one.systemIdentifier === plan.systemIdentifier) ?? {};
+    (await readDatabases(repository, run)).findLast(
+      (database) => database.systemIdentifier === plan.systemIdentifier,
+    ) ?? {};
   if (!(await listArchive(repository, archiveId, { ...run, recurse: false })).some((file) => file.name === name))
     return;
   const files = v.safeParse(filesSchema, await readArchived(repository, archiveId, name, run));
@@ -102,7 +104,7 @@ async function withLists(text: string, file: string, used: Set<string>, depth = 
     const list = await readText(path, "latin1").catch(() => null);
     if (list === null) return piece;
     used.add(path);
-    const names = pieces(list).filter((one) => !/^[ \t\r\n,#]/.test(one));
+    const names = pieces(list).filter((piece) => !/^[ \t\r\n,#]/.test(piece));
     return withLists(names.join(",") || '""', path, used, depth + 1);
   };
   return (await Promise.all(pieces(text).map(expand))).join("");

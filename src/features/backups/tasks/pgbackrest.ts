@@ -173,7 +173,7 @@ const placeOptions = ["storage-host", "s3-endpoint", "sftp-host", "azure-contain
 );
 
 function commandFailure(repository: Repository, args: readonly string[], error: ToolError): BackupError {
-  const [command = "", file] = args.filter((one) => !one.startsWith("-"));
+  const [command = "", file] = args.filter((arg) => !arg.startsWith("-"));
   const { summary = error.message, stalledMs = null } = error.exit ?? {};
   if (stalledMs === null) {
     const first = error.lastLines.findIndex((line) => /ERROR: /.test(line));

@@ -36,7 +36,7 @@ export async function planRestore(
   const label = options.backup ?? (target.kind === "backup" ? target.label : undefined);
   const named = contents.databases
     .flatMap(({ backups }) => backups)
-    .find((one) => target.kind === "backup" && one.label === target.label);
+    .find((backup) => target.kind === "backup" && backup.label === target.label);
   const timeline = options.timeline ?? named?.timeline;
   const followed = timeline ?? (target.kind === "latest" ? presentTimeline : undefined);
   if (followed !== undefined && contents.foreignTimelines.has(followed)) {

@@ -83,7 +83,7 @@ async function fetchHistories(
 ): Promise<void> {
   const { directory } = options;
   const stored = (await readDatabases(repository, options)).findLast(
-    (one) => one.systemIdentifier === plan.systemIdentifier,
+    (database) => database.systemIdentifier === plan.systemIdentifier,
   );
   const archiveId = stored?.archiveId ?? "";
   const names = (await listArchive(repository, archiveId, { ...options, recurse: false })).map(({ name }) => name);

@@ -26,8 +26,8 @@ export function isCleared(finished: Finished, node: string, subject: Subject): b
 }
 
 function isSelected({ selection, selected, excluded }: Finished, subject: Subject): boolean {
-  if (excluded.some((one) => overlaps(one, subject))) return false;
-  if (selection.tables.length > 0) return selected.some((one) => isSameSubject(one, subject));
+  if (excluded.some((other) => overlaps(other, subject))) return false;
+  if (selection.tables.length > 0) return selected.some((other) => isSameSubject(other, subject));
   if (selection.databases.length === 0) return true;
   return subject.database !== null && selection.databases.includes(subject.database);
 }

@@ -195,7 +195,7 @@ export class Comparison {
     const own = { ...subject, table: relation.qualifiedName };
     const isTable = relation === table;
     if (isExcluded) {
-      if (!isTable && this.excluded.some((one) => isSameSubject(one, subject))) return null;
+      if (!isTable && this.excluded.some((other) => isSameSubject(other, subject))) return null;
       this.excluded.push(subject);
       this.#omit(null, own, excluded, true);
       return null;

@@ -33,13 +33,13 @@ export function reportOf(facts: Facts, standbys: readonly string[]): Report {
 /** @param standbys those that were compared until the end */
 export function formatReport(report: Report, standbys: readonly string[], format: Format, terminal: Terminal): string {
   const rows = [
-    ...report.differences.map((one) => ({
-      one,
-      result: one.kind,
-      detail: `${one.relation === null ? "" : `${one.relation}: `}${describeDifference(one)}`,
+    ...report.differences.map((item) => ({
+      item,
+      result: item.kind,
+      detail: `${item.relation === null ? "" : `${item.relation}: `}${describeDifference(item)}`,
     })),
-    ...report.not_compared.map((one) => ({ one, result: "not compared", detail: one.reason })),
-  ].map(({ one: { node, database, table }, result, detail }) => ({ node, database, table, result, detail }));
+    ...report.not_compared.map((item) => ({ item, result: "not compared", detail: item.reason })),
+  ].map(({ item: { node, database, table }, result, detail }) => ({ node, database, table, result, detail }));
   const columns = ["node", "database", "table", "result", "detail"];
   return formatted(format, report, [columns, rows], () => pretty(report, standbys, terminal));
 }

@@ -167,7 +167,9 @@ export class TableScan {
   /** Gives up the table on the standbys that have failed to read it, or on all of them if the primary has. */
   #abandon(table: Table, outcomes: ReadonlyMap<string, Outcome>): void {
     for (const node of this.#standbysOf(table)) {
-      const failure = [outcomes.get(node), outcomes.get(this.nodes.primary)].find((one) => one?.kind !== "read");
+      const failure = [outcomes.get(node), outcomes.get(this.nodes.primary)].find(
+        (outcome) => outcome?.kind !== "read",
+      );
       if (failure === undefined) continue;
       table.tally.note(node, { kind: "undecided", why: "message" in failure ? failure.message : "it kept changing" });
     }

@@ -33,7 +33,7 @@ export function describeSubject({ database, table }: Subject): string {
 }
 
 export function changedRecord(record: readonly Subject[], add: readonly Subject[], clear: readonly Subject[]) {
-  const isIn = (list: readonly Subject[], subject: Subject) => list.some((one) => isSameSubject(one, subject));
+  const isIn = (list: readonly Subject[], subject: Subject) => list.some((other) => isSameSubject(other, subject));
   // A difference that has been found replaces the doubt.
   const changed = record.filter((subject) => !isIn(clear, subject) && !(subject.isDoubt && isIn(add, subject)));
   const has = (subject: Subject) => isIn(changed, subject);

@@ -164,7 +164,7 @@ async function startReadOnly(home: string, bindir: string, libraries: string): P
     "standby.signal": "",
   };
   // With its original's pg_replica.conf, the copy could be taken for that node.
-  for (const name of readdirSync(directory).filter((one) => /^pg_replica($|\.c)/.test(one)))
+  for (const name of readdirSync(directory).filter((name) => /^pg_replica($|\.c)/.test(name)))
     rmSync(join(directory, name), { recursive: true });
   for (const [name, text] of Object.entries(files)) {
     const path = join(directory, name);

@@ -72,7 +72,7 @@ export async function readRestoreRequest(
   if (flags.restore !== true) {
     if (
       [settings ?? undefined, flags.to, flags.timeline, flags.backup, flags.withoutBackups].some(
-        (one) => one !== undefined,
+        (flag) => flag !== undefined,
       )
     )
       throw new CliError("bad-usage", "--repo, --to, --timeline, --backup and --without-backups require --restore");

@@ -73,7 +73,7 @@ async function ownRoles(store: CredentialStore, { server }: RotationNode): Promi
   if (replication === superuser || !/^[0-9a-f]{48}$/.test(inFile)) return [replication];
   const passwords = [inFile, ...((await store.readStaged()).password?.roles[superuser] ?? [])];
   const verifier = (await server.loginRoles.read(superuser))?.verifier ?? "";
-  return passwords.some((one) => store.verifies(verifier, one)) ? [replication, superuser] : [replication];
+  return passwords.some((password) => store.verifies(verifier, password)) ? [replication, superuser] : [replication];
 }
 
 export const stepResultSchema = v.object({

@@ -27,8 +27,8 @@ export function chooseNodes(view: NodeView, { credentials: wanted, skip }: Rotat
   // A node that is being replaced has two member records for a while.
   const members = [...new Map(view.members.map((member) => [member.name, member])).values()];
   for (const name of skip) {
-    const member = members.find((one) => one.name === name);
-    const names = members.map((one) => one.name).join(", ");
+    const member = members.find((member) => member.name === name);
+    const names = members.map((member) => member.name).join(", ");
     if (member === undefined) throw refuse("unknown-node", `there is no node "${name}"`, `The nodes are: ${names}.`);
     if (isAgentAlive(member, view) || name === view.primary) {
       const what = name === view.primary ? "the primary" : "running";
@@ -67,7 +67,7 @@ export function planRotation(
   wish: RotationWish,
   statuses: ReadonlyMap<string, RotationStatus>,
 ): RotationPlan {
-  const wanted = credentials.filter((one) => wish.credentials.includes(one));
+  const wanted = credentials.filter((credential) => wish.credentials.includes(credential));
   requireNoObstacle(wanted, statuses);
   const roles = wanted.includes("password") ? (statuses.get(view.primary ?? "")?.roles ?? []) : [];
   // The source may reuse the CA of an unfinished rotation, whose key a node that has joined since then lacks.
@@ -95,9 +95,11 @@ export function planRotation(
 }
 
 function requireNoObstacle(wanted: readonly Credential[], statuses: ReadonlyMap<string, RotationStatus>): void {
-  const possible = wanted.filter((one) => [...statuses.values()].every(({ obstacles }) => !obstacles[one]));
+  const possible = wanted.filter((credential) =>
+    [...statuses.values()].every(({ obstacles }) => !obstacles[credential]),
+  );
   for (const [name, { obstacles }] of statuses) {
-    const blocked = wanted.find((one) => obstacles[one]);
+    const blocked = wanted.find((credential) => obstacles[credential]);
     if (blocked === undefined) continue;
     const others = possible.length === 0 ? "" : ` For the rest, run "${rotateCommand(possible)}".`;
     throw refuse(

@@ -44,7 +44,7 @@ export const code: FeatureCode<RotationNode & SecuringNode> = {
     const keeper = new CredentialKeeper({ ...member, credentials, view: () => member.view() });
     const byKey = () =>
       runningFeatures()
-        .find((one) => one.poolersByKey)
+        .find((feature) => feature.poolersByKey)
         ?.poolersByKey?.() ?? {};
     return {
       node: { ...member, credentials, securer, credentialKeeper: keeper, poolers: { byKey } },

@@ -29,7 +29,7 @@ export async function planSecuring(
   if (busy !== null) throw refuse(busy.code, busy.message, 'See "pg_replica operation show".');
   const nodes: Array<SecuringStatus & { name: string; hasData: boolean }> = [];
   // A node that is being replaced has two member records for a while.
-  for (const [name, member] of new Map(view.members.map((one) => [one.name, one]))) {
+  for (const [name, member] of new Map(view.members.map((member) => [member.name, member]))) {
     if (!isAgentAlive(member, view))
       throw refuse(
         "not-ready",

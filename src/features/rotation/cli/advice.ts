@@ -12,9 +12,9 @@ const bullets = (items: ReadonlyArray<string | false>) =>
   items.flatMap((item) => (item === false ? [] : [`  - ${printable(item)}`]));
 
 export function describeClients(clients: RotationStatus["clients"]): string {
-  const one = ({ role, address, application }: (typeof clients)[number]) =>
+  const describeClient = ({ role, address, application }: (typeof clients)[number]) =>
     `${application === "" ? "a client" : `"${application}"`} at ${address} as ${role}`;
-  return printable([...new Set(clients.map(one))].join(", "));
+  return printable([...new Set(clients.map(describeClient))].join(", "));
 }
 
 const superuserStays =
@@ -36,7 +36,8 @@ export function describePlan({ steps, nodes, skipped, roles }: RotationPlan): st
 /** A standby cluster is known by its slot, even while it is down. Returns null if none is affected. */
 export function standbyClusterAdvice({ credentials }: RotationPlan, view: NodeView): string | null {
   const slots = [...(view.retention?.slots ?? []), ...view.members.flatMap(({ foreignSlots = [] }) => foreignSlots)];
-  if (credentials.every((one) => one === "secret") || !slots.some(({ name }) => isStandbySlot(name))) return null;
+  if (credentials.every((credential) => credential === "secret") || !slots.some(({ name }) => isStandbySlot(name)))
+    return null;
   return 'A standby cluster that shares the credentials stops following until it has the new ones. After the rotation, run "pg_replica token create --uses N" here, and "pg_replica setup --follow TOKEN" on each of its N data nodes.';
 }
 

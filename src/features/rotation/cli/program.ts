@@ -71,7 +71,7 @@ function addRotateCommand(program: Command, terminal: Terminal): void {
       const { checkUsage, runRotate } = await import("./rotate.js");
       const options = {
         ...changeOf(flags),
-        credentials: credentials.filter((one) => names.includes(one) || names.includes("all")),
+        credentials: credentials.filter((credential) => names.includes(credential) || names.includes("all")),
         skip: flags.skip ?? [],
         force: flags.force === true,
         isConfirmed: flags.confirm === true,

@@ -105,7 +105,7 @@ export class CredentialFiles implements CredentialStore {
   }
 
   async writeAuthorities(certificates: readonly string[]): Promise<void> {
-    const others = parseCertificates(await readText(files.ca)).filter((one) => !isOwnAuthority(one));
+    const others = parseCertificates(await readText(files.ca)).filter((certificate) => !isOwnAuthority(certificate));
     await write(files.ca, [...certificates, ...others].join(""));
   }
 

@@ -48,7 +48,9 @@ export function rotationProgress(state: ControlState, command: CommandOf<"rotati
       // Until now, a machine with the secret was admitted.
       freshFrom: removed.some(({ holds }) => holds.includes("secret")) ? active.id : freshFrom,
       removed: removed.map((node) => ({ ...node, holds: withinReach(node) })),
-      unfinished: credentials.filter((one) => unfinished.includes(one) || plan.credentials.includes(one)),
+      unfinished: credentials.filter(
+        (credential) => unfinished.includes(credential) || plan.credentials.includes(credential),
+      ),
       ...(plan.roles.length > 0 && { rotatedRoles: plan.roles }),
     }));
     const joinTokens = state.joinTokens?.map((token) => ({ ...token, revoked: true }));
@@ -60,9 +62,9 @@ export function rotationProgress(state: ControlState, command: CommandOf<"rotati
   const { credential } = step;
   const ended = changed(state, ({ removed, unfinished }) => ({
     removed: removed
-      .map((node) => ({ ...node, holds: node.holds.filter((one) => one !== credential) }))
+      .map((node) => ({ ...node, holds: node.holds.filter((held) => held !== credential) }))
       .filter(({ holds }) => holds.length > 0),
-    unfinished: unfinished.filter((one) => one !== credential),
+    unfinished: unfinished.filter((other) => other !== credential),
   }));
   return accept(note(ended, command, place, null, null, `A rotation has replaced ${credentialNames[credential]}.`));
 }

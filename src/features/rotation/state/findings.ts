@@ -26,7 +26,7 @@ export function credentialFindings(view: View): Finding[] {
     warning("credentials", name, `node "${name}" was skipped by a rotation of the credentials`, catchUpHint(name)),
   );
   if (holders.length > 0) {
-    const due = credentials.filter((one) => holders.some((node) => withinReach(node).includes(one)));
+    const due = credentials.filter((credential) => holders.some((node) => withinReach(node).includes(credential)));
     const names = [...new Set(holders.map(({ name }) => `"${name}"`))];
     const who = names.length === 1 ? `node ${names[0]} still has` : `nodes ${names.join(", ")} still have`;
     const fix = isRunning

@@ -13,7 +13,7 @@ export const credentialNames: Readonly<Record<Credential, string>> = {
 /** Such as "the database passwords, the cluster secret and the CA". */
 export function describeCredentials(some: readonly Credential[]): string {
   return some
-    .map((one) => credentialNames[one])
+    .map((credential) => credentialNames[credential])
     .join(", ")
     .replace(/, (?!.*, )/, " and ");
 }

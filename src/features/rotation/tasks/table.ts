@@ -88,7 +88,7 @@ async function checkPassword({ config, dsns }: NodeFacts): Promise<void> {
       parseConninfo(dsn).get("passfile"),
       files.passwords,
     );
-    if ([dsn, `${dsn} dbname=replication`].every((one) => findPassword(one) === password)) continue;
+    if ([dsn, `${dsn} dbname=replication`].every((conninfo) => findPassword(conninfo) === password)) continue;
     throw new Error(`another password overrides the line *:*:*:${role}: in "${files.passwords}"`);
   }
 }
@@ -105,7 +105,7 @@ async function checkCa({ config, settings, upstream }: NodeFacts): Promise<void>
   requireSetting("pg_replica.tls_ca_file", config.tlsCaFile, files.ca);
   const ca = await readText(files.ca);
   const own = new X509Certificate(await readText(files.cert));
-  const isOurs = parseCertificates(ca).some((one) => isOwnAuthority(one) && own.checkIssued(one));
+  const isOurs = parseCertificates(ca).some((authority) => isOwnAuthority(authority) && own.checkIssued(authority));
   if (!isOurs || !(await readClusterFacts()).issuesCertificates) throw new Error("the CA was not created by setup");
   const isData = modeOf(config).hasData;
   for (const file of [files.ca, files.cert, ...(isData ? [files.caKey] : [])]) await requireOwnFile(file);

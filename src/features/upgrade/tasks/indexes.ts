@@ -32,7 +32,7 @@ export function whyStale({ text, sortsBy, uses, databaseProvider }: IndexFacts, 
   ];
   const rules: ReadonlyArray<[applies: boolean, reason: string]> = [
     [
-      collated.some((one) => providers.includes(one)),
+      collated.some((provider) => providers.includes(provider)),
       "the new installation has another version of its collation library",
     ],
     [

@@ -40,7 +40,9 @@ export async function compareInstallations(
     if (!existsSync(after)) missingFiles.push(after);
     else if (!read(before).equals(read(after))) changedFiles.push(after);
   }
-  const providers = (["i", "c"] as const).filter((one) => old[one] && target[one] && old[one] !== target[one]);
+  const providers = (["i", "c"] as const).filter(
+    (provider) => old[provider] && target[provider] && old[provider] !== target[provider],
+  );
   return { providers, changedFiles, missingFiles };
 }
 
