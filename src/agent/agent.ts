@@ -148,9 +148,9 @@ export class Agent implements Owner {
       this.log.warning("canceled a rejoin that had not begun. If it was a reinit, run that command again");
     }
     const rejoinGivenUp = note?.ending === "given-up" ? note.token : "";
-    const hasCopyFailed = note?.hasCopyFailed === true;
+    const hasRecloneFailed = note?.hasRecloneFailed === true;
     const isSourceDamaged = note?.isSourceDamaged === true;
-    return { identity, nodeState, bootId: await store.bootId(), rejoinGivenUp, hasCopyFailed, isSourceDamaged };
+    return { identity, nodeState, bootId: await store.bootId(), rejoinGivenUp, hasRecloneFailed, isSourceDamaged };
   }
 
   lineDisabled(line: DisabledLine): void {

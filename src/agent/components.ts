@@ -87,7 +87,7 @@ export interface PersistedState {
   readonly nodeState: NodeState;
   readonly bootId: string;
   readonly rejoinGivenUp: string;
-  readonly hasCopyFailed: boolean;
+  readonly hasRecloneFailed: boolean;
   readonly isSourceDamaged: boolean;
 }
 
@@ -178,7 +178,7 @@ export class Components {
   constructor(agent: Owner, env: Environment, past: PersistedState) {
     const { log, config, changed } = agent;
     const { clock, store, postmaster, link, access, dataDirectory, randomUuid } = env;
-    const { identity, nodeState, bootId, rejoinGivenUp, hasCopyFailed, isSourceDamaged } = past;
+    const { identity, nodeState, bootId, rejoinGivenUp, hasRecloneFailed, isSourceDamaged } = past;
     const { state, leaseMs, submit, sendGossip, isServerUp, unfit } = this;
     const { now } = clock;
     const selfId = identity.meta.raftId;
@@ -333,7 +333,7 @@ export class Components {
       serverMonitor,
       shutdown,
       rejoinGivenUp,
-      hasCopyFailed,
+      hasRecloneFailed,
       isSourceDamaged,
       poolers: features,
       stalls: () => this.attached?.stalls,
@@ -454,9 +454,9 @@ export class Components {
   #createReadiness(): ReadinessMonitor {
     const { selfId, log, clock, config, driver, network, transport, gossipTable, serverStatus } = this;
     const { retention, features, reachability, storageWatch, attached, volumes, updates } = this;
-    const { tracker, copyGuard } = this.reconciler;
+    const { tracker, recloneGuard } = this.reconciler;
     const reporters = { tracker, retention, features, reachability, storageWatch, attached, volumes, updates };
-    const sources = { selfId, config, driver, network, gossipTable, serverStatus, copyGuard, ...reporters };
+    const sources = { selfId, config, driver, network, gossipTable, serverStatus, recloneGuard, ...reporters };
     const inputs = readinessInputs({ ...sources, loop: this.loop }, (id) => transport.roundTripMs(id));
     return new ReadinessMonitor({ ...inputs, probes: this.#env.probes, now: clock.now, log });
   }

@@ -100,7 +100,7 @@ export interface Network {
   /** Returns null if a primary answers at `dsn`. */
   readonly whyNoPrimary: (dsn: string) => Promise<string | null>;
   /** Returns why a base backup of that server would fail, or null. */
-  readonly whyNotCopyable: (dsn: string) => Promise<string | null>;
+  readonly whyNotClonable: (dsn: string) => Promise<string | null>;
   /** True if peers must present a secret or a certificate. */
   isAuthenticated(): boolean;
   /** Encodes table data for a member, so that nobody else can read or alter it. */

@@ -154,7 +154,7 @@ export class NodeReport {
       replacedPrograms: node.updates.replaced,
       rejoining: node.serverStatus.rejoining,
       rejoinGivenUp: node.reconciler.wasRejoinGivenUp,
-      wantsCopy: node.reconciler.copyGuard.wantsCopy,
+      wantsCopy: node.reconciler.recloneGuard.wantsCopy,
       rejoinPercent: node.agent.rejoinPercent,
       waitingFor: node.leader.waitingFor,
       commitsWait: node.leader.commitsWait,

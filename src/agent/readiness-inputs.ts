@@ -36,7 +36,7 @@ export function readinessInputs(
     gossipTable,
     serverStatus,
     tracker,
-    copyGuard,
+    recloneGuard,
     retention,
     features,
     reachability,
@@ -53,7 +53,7 @@ export function readinessInputs(
     gossipTable: GossipTable;
     serverStatus: ServerStatus;
     tracker: Reporter;
-    copyGuard: Reporter;
+    recloneGuard: Reporter;
     retention: Reporter;
     features: Reporter;
     reachability: Pick<Reachability, "findings" | "servers" | "isClosed">;
@@ -75,7 +75,7 @@ export function readinessInputs(
       ...reachability.findings,
       ...storageWatch.findings,
       ...tracker.findings,
-      ...copyGuard.findings,
+      ...recloneGuard.findings,
       ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs, network.isAuthenticated()),
       ...checkLagLimit({ state: driver.state, selfId, gossip: gossipTable.gossip }, lagLimits(config(), driver.state)),
       ...checkLapses(serverStatus.observation?.lapses),

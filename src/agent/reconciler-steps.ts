@@ -59,7 +59,7 @@ interface StepsOptions {
   readonly serverMonitor: ServerMonitor;
   readonly shutdown: Shutdown;
   readonly rejoinGivenUp: string;
-  readonly hasCopyFailed: boolean;
+  readonly hasRecloneFailed: boolean;
   readonly isSourceDamaged: boolean;
   readonly stalls: () => StallMonitor | undefined;
 }
@@ -72,8 +72,18 @@ export function createReconciler(
   const { link, store } = env;
   const { network, transport, outbox, driver, readBarrier, gossipTable, quorumStatus, poolers } = options;
   const { serverStatus, record, lease, unfit, hooks, connectionHold, exitNotice } = options;
-  const { volumes, health, slots, retention, upstream, serverMonitor, shutdown, rejoinGivenUp, hasCopyFailed, stalls } =
-    options;
+  const {
+    volumes,
+    health,
+    slots,
+    retention,
+    upstream,
+    serverMonitor,
+    shutdown,
+    rejoinGivenUp,
+    hasRecloneFailed,
+    stalls,
+  } = options;
   const propose = (command: CommandBody) => proposeOrWarn(context, command);
   const onPassDue = () => reconciler.kick();
   const cancellation = new Cancellation();
@@ -122,7 +132,7 @@ export function createReconciler(
       ...context,
       network,
       rejoinGivenUp,
-      hasCopyFailed,
+      hasRecloneFailed,
       isSourceDamaged: options.isSourceDamaged,
       volumes,
       record,

@@ -17,7 +17,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
     "failover/crash failover/crash-limits postgres/handed-wal",
   ],
   [
-    /rejoin|lineage|\/repair|diverged|copy-guard|last-copy/,
+    /rejoin|lineage|\/repair|diverged|reclone-guard|last-copy/,
     "failover/loss rejoin/give-up rejoin/diverged-wal rejoin/lost-wal archive/quick-promotions rejoin",
   ],
   [/\/lease|silence/, "failover/agent failover/partition failover/minority failover/stall"],

@@ -60,7 +60,7 @@ export function modelNetwork(cluster: Cluster, process: AgentProcess): Network {
       return process.call(4 * oneWayMs, "connect", () => !other.alive && !other.machine.running);
     },
     whyNoPrimary,
-    whyNotCopyable: whyNoPrimary,
+    whyNotClonable: whyNoPrimary,
     isAuthenticated: () => true,
     encodePayload: (_subject, data) => Buffer.from(data).toString("base64"),
     decodePayload: (_subject, text) => Buffer.from(text, "base64"),

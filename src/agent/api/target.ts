@@ -103,7 +103,7 @@ function commandContext(env: TargetEnvironment, context: NodeContext, node: Targ
     isAlive: (id) => gossipTable.mayLive(id),
     selfId,
     rejoining: () => node.serverStatus.rejoining,
-    whyNotCopyable: (source) => node.network.whyNotCopyable(source.dsn),
+    whyNotClonable: (source) => node.network.whyNotClonable(source.dsn),
     whyNoRepository: env.access.whyNoRepository,
     restartServer: () => {
       log.info("a restart of this server was requested");

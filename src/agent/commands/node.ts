@@ -89,7 +89,7 @@ async function reinitInStandbyCluster(context: CommandContext, member: Member, a
 async function requireClonable(context: CommandContext): Promise<void> {
   const state = context.state();
   const primary = state.members.find(({ id }) => id === primaryId(state));
-  const why = primary === undefined ? "the cluster has no primary" : await context.whyNotCopyable(primary);
+  const why = primary === undefined ? "the cluster has no primary" : await context.whyNotClonable(primary);
   if (why === null) return;
   const hint = "Nothing was changed. Correct this and try again.";
   throw new CommandError("not-copyable", `cannot clone the primary: ${why}`, hint);
@@ -143,6 +143,6 @@ async function whyNoAnswer(context: CommandContext, node: string, source: string
   const meant = context
     .state()
     .members.filter(({ id, name }) => name !== node && isStreaming(id) && ["standby", name].includes(source));
-  const problems = await Promise.all(meant.map((member) => context.whyNotCopyable(member)));
+  const problems = await Promise.all(meant.map((member) => context.whyNotClonable(member)));
   return problems.includes(null) ? null : (problems[0] ?? null);
 }

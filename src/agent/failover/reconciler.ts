@@ -37,10 +37,10 @@ import type { StallMonitor } from "../server/stall-monitor.js";
 import type { ServerStatus } from "../server/status.js";
 import type { SyncStandbys } from "../server/sync-standbys.js";
 import type { VolumeMonitor } from "../server/volumes.js";
-import type { CopyGuard } from "./copy-guard.js";
 import type { Upstream } from "./follow.js";
 import type { Pledger } from "./pledge.js";
 import type { Promoter } from "./promote.js";
+import type { RecloneGuard } from "./reclone-guard.js";
 import type { Rejoiner } from "./rejoin.js";
 import type { Switchover } from "./switchover.js";
 import type { Tracker } from "./tracker.js";
@@ -139,7 +139,7 @@ export class Reconciler {
     this.#hasNewState = this.#running;
     this.#options.cancellation.check();
     if (this.#running) return;
-    if (this.#serverMonitor.isFresh && !this.#rejoiner.rebuildAsked && this.#decide().type === "none") return;
+    if (this.#serverMonitor.isFresh && !this.#rejoiner.isRecloneAsked && this.#decide().type === "none") return;
     this.kick();
   }
 
@@ -176,7 +176,7 @@ export class Reconciler {
     this.#hasNewState = false;
     if (this.#status.serverGone) {
       const isOld = isOutdated(this.#options.state().generation?.token, this.#options.record);
-      if (this.#rejoiner.rebuildAsked && !this.#status.leaving && !isOld) await this.#recloneAtNextStart();
+      if (this.#rejoiner.isRecloneAsked && !this.#status.leaving && !isOld) await this.#recloneAtNextStart();
       this.pledger.reportNoPosition(
         this.#status.rejoining || isOld ? { kind: "rejoining" } : { kind: "unable", why: "the server is down" },
       );
@@ -191,8 +191,8 @@ export class Reconciler {
     this.#action = action.type;
     this.#skipPollsUntilMs = 0;
     if (action.type !== "track") this.tracker.reset();
-    if (this.#rejoiner.rebuildAsked && action.type !== "rejoin" && action.type !== "track")
-      this.#rejoiner.cancelRebuild();
+    if (this.#rejoiner.isRecloneAsked && action.type !== "rejoin" && action.type !== "track")
+      this.#rejoiner.cancelReclone();
     await this.#perform(action);
     this.#steppedAtMs = this.#options.clock.now();
   }
@@ -311,7 +311,7 @@ export class Reconciler {
     const state = this.#options.state();
     const seen = this.#serverMonitor.last;
     return {
-      rebuildAsked: this.#rejoiner.rebuildAsked,
+      isRecloneAsked: this.#rejoiner.isRecloneAsked,
       whyIncomplete: this.#options.volumes?.whyNotPromotable() ?? null,
       whyReclone: this.#options.volumes?.whyReclone() ?? null,
       isTurnToRestart: isTurnToRestart({ selfId, gossip, state, now }, this.#serverMonitor.lowerThanPrimaryForMs),
@@ -440,8 +440,8 @@ export class Reconciler {
     if (this.#status.leaving || this.#rejoiner.isStarting) {
       throw new CommandError("in-progress", "this node's server is being stopped", "Try again when it has started.");
     }
-    this.#rejoiner.rebuildSource = source;
-    this.#rejoiner.rebuildAsked = true;
+    this.#rejoiner.recloneSource = source;
+    this.#rejoiner.isRecloneAsked = true;
     this.kick();
   }
 
@@ -450,7 +450,7 @@ export class Reconciler {
     const action = this.#decide();
     if (action.type === "rejoin") await this.#perform(action);
     else if (action.type === "track") await this.tracker.recloneStopped(action);
-    else this.#rejoiner.cancelRebuild();
+    else this.#rejoiner.cancelReclone();
   }
 
   /**
@@ -469,12 +469,12 @@ export class Reconciler {
     return this.#running;
   }
 
-  get copyGuard(): Pick<CopyGuard, "findings" | "wantsCopy"> {
-    return this.#rejoiner.copyGuard;
+  get recloneGuard(): Pick<RecloneGuard, "findings" | "wantsCopy"> {
+    return this.#rejoiner.recloneGuard;
   }
 
   get isRecloneAsked(): boolean {
-    return this.#rejoiner.rebuildAsked;
+    return this.#rejoiner.isRecloneAsked;
   }
 
   /** When the server was last observed or a step last completed or advanced. */

@@ -30,16 +30,16 @@ import { Problems } from "../runtime/logger.js";
 import { warnAndRecord } from "../server/history-notes.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "../server/node-record.js";
-import type { CopyTerms, Shutdown } from "../server/shutdown.js";
+import type { RecloneTerms, Shutdown } from "../server/shutdown.js";
 import type { VolumeMonitor } from "../server/volumes.js";
-import { CopyGuard, type CopyGuardOptions } from "./copy-guard.js";
 import { keepLostWal } from "./diverged-wal.js";
+import { RecloneGuard, type RecloneGuardOptions } from "./reclone-guard.js";
 
-export interface RejoinerOptions extends CopyGuardOptions {
+export interface RejoinerOptions extends RecloneGuardOptions {
   readonly server: Pick<LocalServer, "countCommits" | "divergedWal" | "unflushedToken">;
-  readonly network: Pick<Network, "whyNoConnection" | "whyNoPrimary" | "whyNotCopyable">;
+  readonly network: Pick<Network, "whyNoConnection" | "whyNoPrimary" | "whyNotClonable">;
   /** True if the rejoin that `prepare` abandoned got as far as a re-clone. */
-  readonly hasCopyFailed?: boolean;
+  readonly hasRecloneFailed?: boolean;
   readonly volumes?: Pick<VolumeMonitor, "whyNoRejoin">;
   readonly record: NodeRecord;
   readonly serverMonitor: ServerMonitor;
@@ -60,7 +60,7 @@ const connectMs = 5000;
 /** Interval between checks of the source. A shorter one would fill its log with rejected logins. */
 const checkSourceAgainMs = 1000;
 /** Interval between checks of whether a failed re-clone could now succeed. Each reads the directories of both nodes. */
-const checkCopyAgainMs = 5000;
+const checkCloneAgainMs = 5000;
 /**
  * For this long after the agent's start, an obstacle is not logged as a warning. It may only mean that the gossip about
  * the source's volumes has not arrived yet.
@@ -69,21 +69,21 @@ const firstReportsMs = 3000;
 
 export class Rejoiner {
   /** True from an operator's `reinit` until the server is stopped for it or the request is canceled. */
-  rebuildAsked = false;
+  isRecloneAsked = false;
   /** The source named in that request. */
-  rebuildSource: string | undefined;
+  recloneSource: string | undefined;
   /** True while a rejoin is being written to disk. It is then too late for a `reinit` to replace it. */
   isStarting = false;
-  readonly copyGuard: CopyGuard;
+  readonly recloneGuard: RecloneGuard;
   readonly #options: RejoinerOptions;
   readonly #problems: Problems;
   readonly #startedAtMs: number;
   #lostDelayUnder: Token | null = null;
-  #checkCopyAtMs = Number.NEGATIVE_INFINITY;
+  #checkCloneAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: RejoinerOptions) {
     this.#options = options;
-    this.copyGuard = new CopyGuard(options);
+    this.recloneGuard = new RecloneGuard(options);
     this.#problems = new Problems(options.log, options.clock.now);
     this.#startedAtMs = options.clock.now();
   }
@@ -105,11 +105,13 @@ export class Rejoiner {
     // Nothing may be awaited from here until `isStarting` is set.
     if (isSuperseded(this.#input(action))) return;
     // Another standby may have begun its re-clone during the count.
-    if (checks.includes("turn") && !this.copyGuard.takeTurn(source)) return;
+    if (checks.includes("turn") && !this.recloneGuard.takeTurn(source)) return;
     const terms = {
       ...(isRequested(input) && { isRequested: true }),
-      ...(this.rebuildAsked && this.rebuildSource !== undefined && { cloneSource: this.rebuildSource }),
-      ...(!isRequested(input) && !needsReclone(input) && !this.copyGuard.isTurnFree(source) && { copyNeedsTurn: true }),
+      ...(this.isRecloneAsked && this.recloneSource !== undefined && { cloneSource: this.recloneSource }),
+      ...(!isRequested(input) &&
+        !needsReclone(input) &&
+        !this.recloneGuard.isTurnFree(source) && { copyNeedsTurn: true }),
     };
     this.isStarting = true;
     try {
@@ -120,13 +122,13 @@ export class Rejoiner {
   }
 
   #input(action: RejoinAction): RejoinInput {
-    const { rejoinGivenUp, hasCopyFailed, clock, state } = this.#options;
+    const { rejoinGivenUp, hasRecloneFailed, clock, state } = this.#options;
     return {
       action,
       state: state(),
-      isReinitAsked: this.rebuildAsked,
+      isRecloneAsked: this.isRecloneAsked,
       wasGivenUp: rejoinGivenUp === formatToken(action.token),
-      hasRecloneFailed: hasCopyFailed === true,
+      hasRecloneFailed: hasRecloneFailed === true,
       uptimeMs: clock.now() - this.#startedAtMs,
     };
   }
@@ -135,7 +137,7 @@ export class Rejoiner {
     const { log, network, postponePoll } = this.#options;
     switch (check) {
       case "trusted-source":
-        return this.copyGuard.trusts(token, primary.name);
+        return this.recloneGuard.trusts(token, primary.name);
       case "retry-delay":
         log.debug("the last rejoin found no source; waiting before the next attempt");
         return false;
@@ -146,9 +148,9 @@ export class Rejoiner {
       case "source-listens":
         return this.#canRejoinFrom(primary, (dsn) => network.whyNoConnection(dsn, connectMs));
       case "source-can-be-cloned":
-        return this.#canCopyAgain(primary);
+        return this.#canCloneAgain(primary);
       case "turn": {
-        const isTurn = this.copyGuard.takeTurn(primary.name);
+        const isTurn = this.recloneGuard.takeTurn(primary.name);
         if (!isTurn) postponePoll(checkSourceAgainMs);
         return isTurn;
       }
@@ -164,7 +166,7 @@ export class Rejoiner {
     );
   }
 
-  async #start(action: RejoinAction, unfinished: Token | null, terms: CopyTerms): Promise<void> {
+  async #start(action: RejoinAction, unfinished: Token | null, terms: RecloneTerms): Promise<void> {
     const { record, shutdown } = this.#options;
     // A rejoin can discard WAL that this node has confirmed, so no election may count its position until it has the new
     // primary's marker. Save that fact first, so that it survives a crash.
@@ -177,11 +179,11 @@ export class Rejoiner {
       if (isFullDisk(error)) await record.saveRejoin(unfinished ?? { term: 0, index: 0 });
       throw error;
     }
-    this.rebuildAsked = false;
+    this.isRecloneAsked = false;
   }
 
-  cancelRebuild(why = "this node is not a standby of a writable primary"): void {
-    this.rebuildAsked = false;
+  cancelReclone(why = "this node is not a standby of a writable primary"): void {
+    this.isRecloneAsked = false;
     this.#options.log.warning(`reinit canceled: ${why}`);
   }
 
@@ -209,19 +211,19 @@ export class Rejoiner {
     const { volumes, log, clock, state } = this.#options;
     const obstacle = volumes?.whyNoRejoin();
     if (!obstacle) return true;
-    this.copyGuard.withdraw();
+    this.recloneGuard.withdraw();
     const text = `cannot rejoin from node "${source}": ${obstacle}`;
     if (clock.now() - this.#startedAtMs < Math.max(firstReportsMs, state().leaseMs)) log.debug(text);
     else this.#problems.warn(text);
     return false;
   }
 
-  async #canCopyAgain(source: Pick<Member, "name" | "dsn">): Promise<boolean> {
+  async #canCloneAgain(source: Pick<Member, "name" | "dsn">): Promise<boolean> {
     const { clock, network } = this.#options;
-    if (clock.now() < this.#checkCopyAtMs) return false;
-    const canCopy = await this.#canRejoinFrom(source, network.whyNotCopyable);
-    if (!canCopy) this.#checkCopyAtMs = clock.now() + checkCopyAgainMs;
-    return canCopy;
+    if (clock.now() < this.#checkCloneAtMs) return false;
+    const canClone = await this.#canRejoinFrom(source, network.whyNotClonable);
+    if (!canClone) this.#checkCloneAtMs = clock.now() + checkCloneAgainMs;
+    return canClone;
   }
 
   async #canRejoinFrom(
@@ -234,7 +236,7 @@ export class Rejoiner {
       const text = `cannot rejoin from node "${name}" yet: ${why}`;
       this.#problems.warn(text, text.replace(/\d+ MB/g, ""));
       postponePoll(checkSourceAgainMs);
-      this.copyGuard.withdraw();
+      this.recloneGuard.withdraw();
     }
     return why === null;
   }

@@ -151,7 +151,7 @@ export class Tracker {
     this.#isStuckAtSwitchPoint = stall === "switch-point";
     // The leader may have a new address, role or sslmode.
     if (action.source !== null && stage.source?.dsn !== action.source.dsn) stage.isOutdated = true;
-    if (stage.isOutdated || rejoiner.rebuildAsked || hasRejoined || stall) return this.#detach(action, seen);
+    if (stage.isOutdated || rejoiner.isRecloneAsked || hasRejoined || stall) return this.#detach(action, seen);
     if (action.source !== null || !standby?.upstream.dsn) return;
     // The receiver reconnects by itself, even if its source has been rewound and promoted again meanwhile. A survey
     // can come too late to prevent that, so every lost connection leads to a new comparison.
@@ -169,7 +169,7 @@ export class Tracker {
     const access = this.#options.server.upstreamAccess;
     const plan = access && (await this.#plan(access, action, null).catch(() => null));
     if (plan?.kind === "rejoin") await rejoiner.rejoin(plan.action);
-    else rejoiner.cancelRebuild(plan?.kind === "wait" ? plan.why : undefined);
+    else rejoiner.cancelReclone(plan?.kind === "wait" ? plan.why : undefined);
   }
 
   /** Stops all sources of WAL, so that the position that is compared cannot change. */
@@ -229,11 +229,11 @@ export class Tracker {
     if (plan === null) {
       return this.#ask(stage, async () => {
         const { rejoiner } = this.#options;
-        const wantsCopy = rejoiner.rebuildAsked;
+        const { isRecloneAsked } = rejoiner;
         stage.plan = await this.#plan(access, action, stage.end).catch((error: unknown) =>
           notCompared(action.source, error),
         );
-        if (wantsCopy && stage.plan.kind === "wait") rejoiner.cancelRebuild(stage.plan.why);
+        if (isRecloneAsked && stage.plan.kind === "wait") rejoiner.cancelReclone(stage.plan.why);
         stage.askAtMs = this.#options.clock.now() + retryMs;
       });
     }
@@ -268,7 +268,7 @@ export class Tracker {
     const own = {
       end,
       pointedAt: record.pointedAt,
-      wantsCopy: rejoiner.rebuildAsked,
+      isRecloneAsked: rejoiner.isRecloneAsked,
       isStuckAtSwitchPoint: this.#isStuckAtSwitchPoint,
     };
     const situation = { access, state, token, ...own };

@@ -246,9 +246,9 @@ function sockets(
     whyNoConnection,
     refusesConnections,
     whyNoPrimary,
-    whyNotCopyable: (dsn) => {
+    whyNotClonable: (dsn) => {
       const { server, stateDir } = config();
-      return runTask("whyNotCopyable", { dsn, pgdata: server.pgdata, stateDir }).catch(describeError);
+      return runTask("whyNotClonable", { dsn, pgdata: server.pgdata, stateDir }).catch(describeError);
     },
     isAuthenticated: () => files.credentials.secrets.length > 0 || files.credentials.tls !== null,
     encodePayload: (subject, data) => encodePayload(files.credentials, subject, data),

@@ -43,7 +43,7 @@ export interface CommandContext {
   /** True if the local server is stopping or stopped for a rewind or re-clone. */
   readonly rejoining: () => boolean;
   /** Returns why this node could not take a base backup of `source`, or null. */
-  readonly whyNotCopyable: (source: Member) => Promise<string | null>;
+  readonly whyNotClonable: (source: Member) => Promise<string | null>;
   /** Returns why this node cannot read the backup repository, or null. */
   readonly whyNoRepository?: (() => Promise<string | null>) | undefined;
   /** Shuts the local server down cleanly so that its service manager restarts it. */

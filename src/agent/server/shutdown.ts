@@ -30,7 +30,7 @@ export interface ShutdownOptions extends NodeContext {
   readonly postmaster: Pick<Postmaster, "stop" | "waitForShutdownCheckpoint" | "endBackends" | "shutdownProgress">;
 }
 
-export type CopyTerms = Pick<RejoinIntent, "cloneSource" | "isRequested" | "copyNeedsTurn">;
+export type RecloneTerms = Pick<RejoinIntent, "cloneSource" | "isRequested" | "copyNeedsTurn">;
 
 /** By then the leader may have stopped waiting for the switchover. */
 const checkpointTimeoutMs = 10_000;
@@ -106,7 +106,7 @@ export class Shutdown {
   async rejoin(
     action: Extract<NodeAction, { type: "rejoin" }>,
     unfinished: Token | null,
-    terms: CopyTerms = {},
+    terms: RecloneTerms = {},
   ): Promise<void> {
     const { selfId, store, gossip } = this.#options;
     const state = this.#options.state();

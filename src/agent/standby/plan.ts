@@ -41,7 +41,7 @@ export interface Situation {
   /** Null for a clone that needs more WAL to become consistent. */
   readonly end: WalPoint | null;
   /** True if an operator has asked for a re-clone. */
-  readonly wantsCopy: boolean;
+  readonly isRecloneAsked: boolean;
   /** True if the receiver kept waiting at the end of a timeline, as it does when the server aims for an abandoned one. */
   readonly isStuckAtSwitchPoint: boolean;
 }
@@ -70,7 +70,7 @@ export async function planFromUpstream(situation: Situation, upstream: Upstream)
   const { access, state } = situation;
   const source = await findSource(access, state, upstream.dsn, situation.end);
   if (isUnable(source)) return waiting(source.why);
-  if (situation.wantsCopy && !source.isWritable) return waiting("the upstream has no writable primary to clone");
+  if (situation.isRecloneAsked && !source.isWritable) return waiting("the upstream has no writable primary to clone");
   const judged = await judge(situation, source, upstream.restoreCommand !== null);
   // Only a writable primary shows which history counts.
   if (judged.verdict.kind !== "follow" && !source.isWritable) return waiting(judged.verdict.why);
@@ -87,7 +87,7 @@ export async function planFromUpstream(situation: Situation, upstream: Upstream)
 export async function planFromLeader(situation: Situation, leader: Member, upstream: Upstream): Promise<Plan> {
   const source = { ...(await situation.access.inspect(leader.dsn)), name: leader.name };
   // The command has checked this too, but the leader may have changed since.
-  const refusal = situation.wantsCopy ? whyLeaderNotClonable(situation.state, leader.name, source.history) : null;
+  const refusal = situation.isRecloneAsked ? whyLeaderNotClonable(situation.state, leader.name, source.history) : null;
   if (refusal !== null) return waiting(refusal, null);
   const judged = await judge(situation, source);
   const { verdict } = judged;
@@ -125,8 +125,8 @@ interface Judged {
 }
 
 async function judge(situation: Situation, source: RemoteServer, hasArchive = false): Promise<Judged> {
-  const { access, end, wantsCopy, pointedAt, token } = situation;
-  if (wantsCopy) return { verdict: { kind: "rebuild", why: "an operator asked for a re-clone" } };
+  const { access, end, isRecloneAsked, pointedAt, token } = situation;
+  if (isRecloneAsked) return { verdict: { kind: "rebuild", why: "an operator asked for a re-clone" } };
   if (end === null) {
     const isCloneOfSource = pointedAt === null || compareTokens(pointedAt, token) === 0;
     return {

@@ -25,12 +25,12 @@ export function catchUp(input: CatchUpInput): Extract<NodeAction, { type: "rejoi
   const reported = gossip.get(primary.id)?.gossip;
   const why = "this node's data is from before the last restore or upgrade";
   const rejoin = { type: "rejoin", token, primary, hold: holdText(state, generation?.token) } as const;
-  const rebuild = { ...rejoin, method: "rebuild", text: `${why}; re-cloning from ${primary.name}` } as const;
-  if (standby !== undefined) return reported?.role === "standby" ? { ...rebuild, otherSources: [], timeline: 1 } : null;
+  const reclone = { ...rejoin, method: "rebuild", text: `${why}; re-cloning from ${primary.name}` } as const;
+  if (standby !== undefined) return reported?.role === "standby" ? { ...reclone, otherSources: [], timeline: 1 } : null;
   const timeline = promotionOf(state, token)?.timeline ?? null;
   if (timeline === null || reported?.role === "stopped" || !tokensEqual(reported?.token ?? null, token)) return null;
   const sharedTimeline = trustedTimeline(input);
-  if (sharedTimeline === null) return { ...rebuild, timeline };
+  if (sharedTimeline === null) return { ...reclone, timeline };
   return { ...rejoin, method: "rewind", timeline, sharedTimeline, text: `${why}; rewinding from ${primary.name}` };
 }
 

@@ -92,7 +92,7 @@ export interface NodeInput {
    */
   readonly promotedElsewhere?: { readonly ledForMs: Millis } | null;
   /** An operator wants this standby re-cloned from its primary. */
-  readonly rebuildAsked?: boolean;
+  readonly isRecloneAsked?: boolean;
   /** The volume that this node lacks, if that rules out its promotion. */
   readonly whyIncomplete?: string | null;
   /** The damage to this standby's data that a re-clone would repair. */

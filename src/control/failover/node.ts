@@ -257,7 +257,7 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
     return latePledge(input) ?? waiting;
   }
   // This also applies to a server that fails to start or rejects connections.
-  if (input.rebuildAsked === true && state.phase.kind === "steady") {
+  if (input.isRecloneAsked === true && state.phase.kind === "steady") {
     const text = `an operator asked for a re-clone from ${primary.name}`;
     return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
   }

@@ -13,7 +13,7 @@ export interface RejoinInput {
   readonly action: Pick<RejoinAction, "token" | "method" | "hold" | "unpromotedOn" | "otherSources">;
   readonly state: Pick<NodeInput["state"], "current" | "phase">;
   /** True if an operator's `reinit` is pending. */
-  readonly isReinitAsked: boolean;
+  readonly isRecloneAsked: boolean;
   /** True if `prepare` abandoned a rejoin under the same token before this agent started. */
   readonly wasGivenUp: boolean;
   /** True if the rejoin that `prepare` abandoned got as far as a re-clone. */
@@ -36,7 +36,7 @@ const rules = {
   // 2. This check always fails.
   "retry-delay": (input) => isRetry(input) && input.uptimeMs < retryRejoinMs,
   // 3. Neither node lacks a volume.
-  volumes: ({ isReinitAsked }) => !isReinitAsked,
+  volumes: ({ isRecloneAsked }) => !isRecloneAsked,
 
   // 4. Without a source, stopping the server would only disconnect its readers. A standby cluster, which sets
   // `otherSources`, has just checked its source, and that source need not be a primary.
@@ -58,18 +58,18 @@ export function checksBeforeRejoin(input: RejoinInput): RejoinCheck[] {
 }
 
 /** True if a failover or a reinit has arrived since the action was decided, so that the next pass must decide again. */
-export function isSuperseded({ action, state, isReinitAsked }: RejoinInput): boolean {
+export function isSuperseded({ action, state, isRecloneAsked }: RejoinInput): boolean {
   if (!tokensEqual(state.current, action.token)) return true;
-  return isReinitAsked && action.method !== "rebuild" && state.phase.kind === "steady";
+  return isRecloneAsked && action.method !== "rebuild" && state.phase.kind === "steady";
 }
 
-export function isRetry({ wasGivenUp, isReinitAsked }: RejoinInput): boolean {
-  return wasGivenUp && !isReinitAsked;
+export function isRetry({ wasGivenUp, isRecloneAsked }: RejoinInput): boolean {
+  return wasGivenUp && !isRecloneAsked;
 }
 
 /** An operator has also agreed to the loss of data from before a restore or upgrade. */
-export function isRequested({ action, isReinitAsked }: RejoinInput): boolean {
-  return isReinitAsked || action.hold !== undefined;
+export function isRequested({ action, isRecloneAsked }: RejoinInput): boolean {
+  return isRecloneAsked || action.hold !== undefined;
 }
 
 export function needsReclone({ action, hasRecloneFailed, uptimeMs }: RejoinInput): boolean {

@@ -22,7 +22,7 @@ export interface CloneCheck {
 }
 
 /** A quick check of the replication login, free walsenders and a free slot. Returns the first obstacle, or null. */
-export async function whyNotCopyable(dsn: string, check: CloneCheck): Promise<string | null> {
+export async function whyNotClonable(dsn: string, check: CloneCheck): Promise<string | null> {
   try {
     await withConnection(dsn, replicationOptions, (client) =>
       check.isStopped ? withConnection(dsn, replicationOptions, trySlot) : trySlot(client),

@@ -1,4 +1,4 @@
-export { whyNotCopyable } from "./clone-check.js";
+export { whyNotClonable } from "./clone-check.js";
 export { failedStartAgoMs, noteStart } from "./last-start.js";
 export { isRejoinPending, prepare } from "./prepare.js";
 export { whyNoPrimary } from "./source.js";

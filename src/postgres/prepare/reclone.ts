@@ -25,7 +25,7 @@ import { removeDataIn } from "../directory/strays.js";
 import { DamagedPagesError, runBaseBackup, ToolError } from "../server/tools.js";
 import { damageAcceptedFile, type RejoinIntent } from "../start-orders.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
-import { runTrialBackup, whyNotCopyable } from "./clone-check.js";
+import { runTrialBackup, whyNotClonable } from "./clone-check.js";
 import { findDoubtful, recordDoubtful } from "./doubtful-databases.js";
 import { PrepareError } from "./errors.js";
 import { keepDivergedWal } from "./keep-wal.js";
@@ -91,7 +91,7 @@ export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: strin
   };
   let isRefused = false;
   const whyNot = async ({ node, dsn }: Pick<Source, "node" | "dsn">) => {
-    const why = clonesOnlyPrimary({ ...preferences, primary: node }) ? await whyNotCopyable(dsn, check) : null;
+    const why = clonesOnlyPrimary({ ...preferences, primary: node }) ? await whyNotClonable(dsn, check) : null;
     isRefused = why !== null;
     return isRefused ? `it cannot be cloned: ${why}` : null;
   };

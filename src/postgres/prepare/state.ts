@@ -182,7 +182,7 @@ export interface RejoinNote {
   /** As in the intent. */
   readonly unfinished: string | null;
   /** Set if a re-clone has failed under this token, including one that replaced a rewind. */
-  readonly hasCopyFailed?: true;
+  readonly hasRecloneFailed?: true;
   /** Set if that re-clone failed on a bad checksum. */
   readonly isSourceDamaged?: true;
 }
@@ -200,7 +200,7 @@ export function readRejoinNote(stateDir: string): RejoinNote | null {
       ending,
       token,
       unfinished,
-      ...(wasPostponed(stateDir, token, "copy-failed") && { hasCopyFailed: true }),
+      ...(wasPostponed(stateDir, token, "copy-failed") && { hasRecloneFailed: true }),
       ...(wasPostponed(stateDir, token, "source-damaged") && { isSourceDamaged: true }),
     };
   }

@@ -17,7 +17,7 @@ import { join } from "node:path";
 import { after, before, it } from "node:test";
 import { withConnection } from "../../../src/postgres/client/connection.js";
 import { readControlFile } from "../../../src/postgres/formats/control-file.js";
-import { runTrialBackup, whyNotCopyable } from "../../../src/postgres/prepare/clone-check.js";
+import { runTrialBackup, whyNotClonable } from "../../../src/postgres/prepare/clone-check.js";
 import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { fetchSegment } from "../../../src/postgres/prepare/wal-fetch.js";
 import { bindir, major, own, runTool, temporaryDirectory } from "../../harness/installation.js";
@@ -116,7 +116,7 @@ it("keeps stray files and the node's data through a rewind, a refused copy and a
   await startsAndStreams(standby, primary);
 
   for (const path of onSource.filter((path) => !/(notes|pipe)$/.test(path))) rmSync(path, { recursive: true });
-  assert.equal(await whyNotCopyable(primary.dsn, { isStopped: false, files: true }), null);
+  assert.equal(await whyNotClonable(primary.dsn, { isStopped: false, files: true }), null);
   await runTrialBackup({ bindir }, primary.dsn, major, 1_000_000);
   await standby.stop();
   await standby.ask(primary, { method: "rebuild" });
@@ -132,7 +132,7 @@ it("deletes nothing while the source refuses the replication login or has no fre
   );
   await standby.ask(primary, { method: "rebuild", source: { node: primary.name, dsn: `${primary.dsn} user=monitor` } });
   await expectDataKept(/it cannot be cloned: .*(walsender|WAL sender)/);
-  assert.equal(readRejoinNote(standby.stateDir)?.hasCopyFailed, true);
+  assert.equal(readRejoinNote(standby.stateDir)?.hasRecloneFailed, true);
   await primary.query("SELECT pg_create_physical_replication_slot('s' || n) FROM generate_series(1, 10) AS n");
   await standby.ask(primary, { method: "rebuild" });
   await expectDataKept(/it cannot be cloned: all replication slots are in use/);

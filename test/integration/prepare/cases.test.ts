@@ -358,7 +358,7 @@ describe("prepare", () => {
     await d.ask(source, { method: "rebuild" });
     const refused = await d.prepare();
     assert.match(refused.text, /keeps its data: the clone needs at least \d+ MB on the volume of ".*d-disk\/d"/);
-    assert.equal(readRejoinNote(d.stateDir)?.hasCopyFailed, true);
+    assert.equal(readRejoinNote(d.stateDir)?.hasRecloneFailed, true);
     assert.deepEqual([refused.action, refused.steps], ["given-up", ["given-up"]]);
     await source.query("DROP TABLE ballast");
 

@@ -9,7 +9,7 @@ import type { Configured } from "../../../postgres/config/settings.js";
 import { switchBinaries } from "../../../postgres/generation/binaries.js";
 import { removeRemains, type SwapOptions, swapData } from "../../../postgres/generation/swap.js";
 import { archiveLeftovers } from "../../../postgres/prepare/archive.js";
-import { whyNotCopyable } from "../../../postgres/prepare/clone-check.js";
+import { whyNotClonable } from "../../../postgres/prepare/clone-check.js";
 import { type NodeDirectories, whyNoRoom } from "../../../postgres/prepare/reclone-room.js";
 import type { LeftoverRequest } from "../../../postgres/wal/leftover-wal.js";
 import { checkCloning } from "./cloning.js";
@@ -33,8 +33,8 @@ const tasks = {
     switchBinaries(pgdata, major, known),
   swapData: (options: SwapOptions) => swapData(options),
   removeRemains,
-  whyNotCopyable: async ({ dsn, ...node }: NodeDirectories & { dsn: string }) =>
-    (await whyNotCopyable(dsn, { isStopped: false, files: true })) ?? whyNoRoom(dsn, node),
+  whyNotClonable: async ({ dsn, ...node }: NodeDirectories & { dsn: string }) =>
+    (await whyNotClonable(dsn, { isStopped: false, files: true })) ?? whyNoRoom(dsn, node),
 } satisfies Record<string, Task>;
 
 type CoreTasks = typeof tasks;

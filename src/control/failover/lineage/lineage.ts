@@ -119,7 +119,7 @@ export function judgeLineage(state: ControlState, target: Token, branch: Branch)
   const ownChain = chainOf(state, own);
   const shared = ownChain.tokens.find((token) => targetChain.tokens.some((other) => tokensEqual(token, other)));
   if (shared === undefined) {
-    return rebuild(`the history of ${formatToken(own)}, which this node was on, is no longer known`);
+    return reclone(`the history of ${formatToken(own)}, which this node was on, is no longer known`);
   }
   const theirs = childrenAfter(targetChain, shared);
   const ours = childrenAfter(ownChain, shared);
@@ -131,7 +131,7 @@ export function judgeLineage(state: ControlState, target: Token, branch: Branch)
   if (sameNumber !== undefined) {
     const why = `this node is on timeline ${branch.timeline} of a promotion other than ${formatToken(sameNumber.token)}`;
     const common = sharedTimeline(state, target, branch);
-    return common !== null && common < (branch.timeline ?? 0) ? rewind(why) : rebuild(why);
+    return common !== null && common < (branch.timeline ?? 0) ? rewind(why) : reclone(why);
   }
   return passed === undefined ? unlessDiverged : rewind(describePassed(passed, branch.replayLsn));
 }
@@ -194,7 +194,7 @@ function judgeUnmarked(state: ControlState, targetChain: Chain, branch: Branch):
     if (compareLsn(branch.replayLsn, only.adoptedAt) <= 0) return { kind: "follow" };
   }
   if (isTarget && !hasPassed(only, branch.replayLsn) && branch.timeline !== only.timeline) return { kind: "follow" };
-  return rebuild("this node carries no marker that tells which history its data belongs to");
+  return reclone("this node carries no marker that tells which history its data belongs to");
 }
 
 interface Chain {
@@ -261,6 +261,6 @@ function rewind(why: string): LineageVerdict {
   return { kind: "rewind", why };
 }
 
-function rebuild(why: string): LineageVerdict {
+function reclone(why: string): LineageVerdict {
   return { kind: "rebuild", why };
 }

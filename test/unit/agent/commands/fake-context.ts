@@ -51,7 +51,7 @@ export function fakeContext(cluster: Cluster, { members = {}, ...overrides }: Co
     voters: () => cluster.state.members.map(({ id }) => id),
     isAlive: () => true,
     rejoining: () => false,
-    whyNotCopyable: async () => null,
+    whyNotClonable: async () => null,
     restartServer: () => {},
     inPlace: { whyNot: () => null, plan: async () => true, cancel: () => undefined },
     restartSchedule: { requireEmpty: () => {}, add: async () => {}, cancel: async () => {} },

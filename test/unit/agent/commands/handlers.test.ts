@@ -89,7 +89,7 @@ function context(options: {
       inPlace: { whyNot: () => null, plan: async () => true, cancel: () => undefined },
       restartSchedule: { requireEmpty: () => {}, add: async () => {}, cancel: async () => {} },
       reloadServer: async () => options.isRunning ?? true,
-      whyNotCopyable: async () => null,
+      whyNotClonable: async () => null,
       inspect: async () => [],
       recloneServer: () => options.rebuilds?.push("a"),
       askMember: async (one, command) => `${one.name} was asked for ${command}`,
@@ -142,7 +142,7 @@ test("a dry run gives the real command's refusal and has no effect", async () =>
   assert.equal(await attempt({ command: "remove", node: "b" }, { isAlive: (id) => id !== 3 }), "no-majority");
   assert.equal(await attempt({ command: "pause" }, { view: () => primaryView({ quorum: false }) }), "no-leader");
   assert.equal(
-    await attempt({ command: "reinit", node: "b" }, { selfId: 2, whyNotCopyable: async () => "no" }),
+    await attempt({ command: "reinit", node: "b" }, { selfId: 2, whyNotClonable: async () => "no" }),
     "not-copyable",
   );
   assert.equal(await attempt({ command: "reload", node: "a" }), "unknown-command");

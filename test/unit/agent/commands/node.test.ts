@@ -62,7 +62,7 @@ describe("reinit", () => {
       cluster.failover(3, cluster.first, 3, "0/200");
       return cluster;
     },
-    whyNotCopyable: async ({ name }) => (name === "c" ? "a file is unreadable" : null),
+    whyNotClonable: async ({ name }) => (name === "c" ? "a file is unreadable" : null),
   };
 
   test("passes on the requested source", async () => {
@@ -108,10 +108,10 @@ describe("reinit", () => {
     ],
     [
       "if the named standby cannot be copied",
-      { whyNotCopyable: async () => "no", args: { source: "c" } },
+      { whyNotClonable: async () => "no", args: { source: "c" } },
       "not-copyable",
     ],
-    ["if no standby can be copied", { whyNotCopyable: async () => "no", args: { source: "standby" } }, "not-copyable"],
+    ["if no standby can be copied", { whyNotClonable: async () => "no", args: { source: "standby" } }, "not-copyable"],
     ["if the primary cannot be copied", unreadablePrimary, "not-copyable"],
     [
       "if the primary is the requested source and cannot be copied",

@@ -230,7 +230,7 @@ export class Node {
         isAuthenticated: () => true,
         decodePayload: () => new Uint8Array(),
         whyNoConnection: async () => null,
-        whyNotCopyable: async () => null,
+        whyNotClonable: async () => null,
         whyNoPrimary: async () => {
           this.timesAskedForPrimary += 1;
           return this.whyNoPrimary;

@@ -30,14 +30,14 @@ class FormerPrimary extends ScriptedNode {
   intent: RejoinIntent | null = null;
   whyNoConnection: string | null = null;
   whyNoPrimary: string | null = null;
-  whyNotCopyable: string | null = null;
+  whyNotClonable: string | null = null;
   whyNoRejoin: string | null = null;
   lostCommits = 3;
   /** True if the reconciler has a more urgent action, so that it waits for nothing. */
   isUrgent = false;
   postponedMs = 0;
 
-  constructor({ wasGivenUp = false, hasCopyFailed = false, isSourceDamaged = false, gossip = new Map() } = {}) {
+  constructor({ wasGivenUp = false, hasRecloneFailed = false, isSourceDamaged = false, gossip = new Map() } = {}) {
     const cluster = steadyCluster();
     super(cluster, 1);
     this.token = cluster.failover(2, cluster.first, 3, "0/200");
@@ -59,14 +59,14 @@ class FormerPrimary extends ScriptedNode {
     this.rejoiner = new Rejoiner({
       ...this.context,
       rejoinGivenUp: wasGivenUp ? formatToken(this.token) : "",
-      hasCopyFailed,
+      hasRecloneFailed,
       isSourceDamaged,
       gossip,
       volumes: { whyNoRejoin: () => this.whyNoRejoin },
       network: {
         whyNoConnection: async () => this.whyNoConnection,
         whyNoPrimary: async () => this.whyNoPrimary,
-        whyNotCopyable: async () => this.whyNotCopyable,
+        whyNotClonable: async () => this.whyNotClonable,
       },
       server: {
         countCommits: () => this.step("count").then(() => this.lostCommits),
@@ -97,7 +97,7 @@ function inputOf(action: Partial<RejoinAction>, change: Partial<RejoinInput> = {
   return {
     action: { token: opening.current, method: "rewind", ...action },
     state: { ...opening, phase: { kind: "steady" } },
-    isReinitAsked: false,
+    isRecloneAsked: false,
     wasGivenUp: false,
     hasRecloneFailed: false,
     uptimeMs: 10_000,
@@ -132,7 +132,7 @@ for (const [subject, input, checks] of [
     inputOf(reclone, { ...failedReclone, uptimeMs: 9999 }),
     ["trusted-source", "retry-delay", "volumes", "source-is-primary", "source-can-be-cloned", "turn"],
   ],
-  ["a reinit", inputOf(reclone, { ...failedReclone, uptimeMs: 0, isReinitAsked: true }), ["source-is-primary"]],
+  ["a reinit", inputOf(reclone, { ...failedReclone, uptimeMs: 0, isRecloneAsked: true }), ["source-is-primary"]],
 ] satisfies Array<[string, RejoinInput, RejoinCheck[]]>) {
   test(`${subject} checks ${checks.join(", ")}`, () => assert.deepEqual(checksBeforeRejoin(input), checks));
 }
@@ -140,9 +140,9 @@ for (const [subject, input, checks] of [
 test("a failover supersedes a rejoin, and a reinit supersedes a rewind once the primary is open", () => {
   assert.equal(isSuperseded(inputOf({})), false);
   assert.equal(isSuperseded(inputOf({ token: { term: 1, index: 3 } })), true);
-  assert.equal(isSuperseded(inputOf({}, { isReinitAsked: true })), true);
-  assert.equal(isSuperseded(inputOf({}, { isReinitAsked: true, state: opening })), false);
-  assert.equal(isSuperseded(inputOf(reclone, { isReinitAsked: true })), false);
+  assert.equal(isSuperseded(inputOf({}, { isRecloneAsked: true })), true);
+  assert.equal(isSuperseded(inputOf({}, { isRecloneAsked: true, state: opening })), false);
+  assert.equal(isSuperseded(inputOf(reclone, { isRecloneAsked: true })), false);
 });
 
 test("a delayed standby records that a rewind costs it its delay, and that a restart does not", async () => {
@@ -242,30 +242,30 @@ test("an abandoned rejoin is requested again 10 s after the start", async () => 
 
 test("an operator's reinit does not wait after an abandoned rejoin, and copies the requested source", async () => {
   const node = new FormerPrimary({ wasGivenUp: true });
-  Object.assign(node.rejoiner, { rebuildAsked: true, rebuildSource: "c" });
+  Object.assign(node.rejoiner, { isRecloneAsked: true, recloneSource: "c" });
   await node.rejoin({ method: "rebuild" });
   assert.deepEqual(node.steps, stopping);
   assert.equal(node.intent?.cloneSource, "c");
-  assert.equal(node.rejoiner.rebuildAsked, false);
+  assert.equal(node.rejoiner.isRecloneAsked, false);
 });
 
 test("a reinit that arrives while a rewind is being prepared replaces the rewind", async () => {
   const node = new FormerPrimary();
   const rewind = node.rejoin();
-  node.rejoiner.rebuildAsked = true;
+  node.rejoiner.isRecloneAsked = true;
   await rewind;
-  assert.deepEqual([node.steps, node.rejoiner.rebuildAsked], [[], true]);
+  assert.deepEqual([node.steps, node.rejoiner.isRecloneAsked], [[], true]);
   await node.rejoin({ method: "rebuild" });
   assert.equal(node.intent?.method, "rebuild");
 });
 
 test("after a copy has failed on a checksum, only a reinit copies that primary", async () => {
-  const node = new FormerPrimary({ wasGivenUp: true, hasCopyFailed: true, isSourceDamaged: true });
+  const node = new FormerPrimary({ wasGivenUp: true, hasRecloneFailed: true, isSourceDamaged: true });
   node.clock.nowMs = 3_600_000;
   for (const method of ["restart", "rewind", "rebuild"] as const) await node.rejoin({ method });
   assert.deepEqual(node.steps, []);
-  assert.match(node.rejoiner.copyGuard.findings[0]?.problem ?? "", /instead of cloning b, .* bad checksums/);
-  node.rejoiner.rebuildAsked = true;
+  assert.match(node.rejoiner.recloneGuard.findings[0]?.problem ?? "", /instead of cloning b, .* bad checksums/);
+  node.rejoiner.isRecloneAsked = true;
   await node.rejoin({ method: "rebuild" });
   assert.equal(node.intent?.isRequested, true);
 });
@@ -284,24 +284,24 @@ test("a re-clone waits while the only other standby rejoins, and a rewind may no
   const gossip = new Map(heard({ 3: { state: "rejoining" } }));
   const node = new FormerPrimary({ gossip });
   for (node.clock.nowMs of [0, 3000]) await node.rejoin({ method: "rebuild" });
-  const { copyGuard } = node.rejoiner;
-  assert.deepEqual([node.steps, copyGuard.wantsCopy, copyGuard.findings[0]?.level], [[], true, "warning"]);
+  const { recloneGuard } = node.rejoiner;
+  assert.deepEqual([node.steps, recloneGuard.wantsCopy, recloneGuard.findings[0]?.level], [[], true, "warning"]);
   node.clock.nowMs = 10_000;
-  assert.deepEqual([copyGuard.wantsCopy, copyGuard.findings], [false, []], "the copy is no longer asked for");
+  assert.deepEqual([recloneGuard.wantsCopy, recloneGuard.findings], [false, []], "the copy is no longer asked for");
   await node.rejoin();
   assert.deepEqual([node.intent?.copyNeedsTurn, node.intent?.isRequested], [true, undefined]);
 });
 
 test("the source of a canceled reinit is not used for a later rejoin", async () => {
   const node = new FormerPrimary();
-  Object.assign(node.rejoiner, { rebuildAsked: true, rebuildSource: "c" });
-  node.rejoiner.cancelRebuild();
+  Object.assign(node.rejoiner, { isRecloneAsked: true, recloneSource: "c" });
+  node.rejoiner.cancelReclone();
   await node.rejoin({ method: "rebuild" });
   assert.deepEqual(node.steps, stopping);
   assert.equal(node.intent?.cloneSource, undefined);
 });
 
-for (const [behavior, method, wasGivenUp, whyNotCopyable, steps] of [
+for (const [behavior, method, wasGivenUp, whyNotClonable, steps] of [
   ["a failed copy is not repeated while its cause remains", "rebuild", true, "no free WAL sender", []],
   ["a failed copy is repeated once its cause is gone", "rebuild", true, null, stopping],
   [
@@ -316,21 +316,21 @@ for (const [behavior, method, wasGivenUp, whyNotCopyable, steps] of [
   test(behavior, async () => {
     const node = new FormerPrimary({ wasGivenUp });
     node.clock.nowMs = 10_000;
-    node.whyNotCopyable = whyNotCopyable;
+    node.whyNotClonable = whyNotClonable;
     await node.rejoin({ method });
     assert.deepEqual(node.steps, steps);
   });
 }
 
-for (const [when, nowMs, whyNotCopyable, steps] of [
+for (const [when, nowMs, whyNotClonable, steps] of [
   ["is not repeated while the copy cannot succeed", 299_999, "the clone needs at least 90 MB", []],
   ["is repeated once the copy can succeed", 10_000, null, stopping],
   ["is repeated after five minutes in any case", 300_000, "the clone needs at least 90 MB", stopping],
 ] as const) {
   test(`a rewind whose fallback to a re-clone has failed ${when}`, async () => {
-    const node = new FormerPrimary({ wasGivenUp: true, hasCopyFailed: true });
+    const node = new FormerPrimary({ wasGivenUp: true, hasRecloneFailed: true });
     node.clock.nowMs = nowMs;
-    node.whyNotCopyable = whyNotCopyable;
+    node.whyNotClonable = whyNotClonable;
     await node.rejoin({ method: "rewind" });
     assert.deepEqual(node.steps, steps);
   });
@@ -338,14 +338,14 @@ for (const [when, nowMs, whyNotCopyable, steps] of [
 
 test("a copy that does not fit is checked every 5 s, and logged once although the sizes change", async () => {
   const node = new FormerPrimary({ wasGivenUp: true });
-  for (const [nowMs, whyNotCopyable, steps] of [
+  for (const [nowMs, whyNotClonable, steps] of [
     [10_000, "the clone needs at least 90 MB", []],
     [15_000, "the clone needs at least 95 MB", []],
     [19_999, null, []],
     [20_000, null, stopping],
   ] as const) {
     node.clock.nowMs = nowMs;
-    node.whyNotCopyable = whyNotCopyable;
+    node.whyNotClonable = whyNotClonable;
     await node.rejoin({ method: "rebuild" });
     assert.deepEqual(node.steps, steps);
   }

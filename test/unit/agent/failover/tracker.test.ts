@@ -568,7 +568,7 @@ describe("finishing a rejoin", () => {
 describe("reinit", () => {
   test("a streaming node is replaced by a copy of the leader", async () => {
     const node = await followingNode({ a: standby(local) }).attached();
-    node.rejoiner.rebuildAsked = true;
+    node.rejoiner.isRecloneAsked = true;
     await node.compare();
     assert.deepEqual([node.steps, node.cancellations], [["pledge", "rebuild"], []]);
   });
@@ -576,7 +576,7 @@ describe("reinit", () => {
   test("the request is canceled if the source does not answer", async () => {
     const node = await followingNode().attached();
     node.upstream.servers = {};
-    node.rejoiner.rebuildAsked = true;
+    node.rejoiner.isRecloneAsked = true;
     await node.compare();
     assert.deepEqual(node.steps, ["pledge"]);
     assert.deepEqual(node.cancellations, ["could not compare WAL with a: connection refused"]);
@@ -595,7 +595,7 @@ describe("reinit", () => {
   for (const [name, create, steps, cancellation] of stopped) {
     test(name, async () => {
       const node = create();
-      node.rejoiner.rebuildAsked = true;
+      node.rejoiner.isRecloneAsked = true;
       await node.tracker.recloneStopped(node.action);
       assert.deepEqual(node.steps, steps);
       assert.match(node.cancellations.map((why) => why ?? "canceled").join(), cancellation);

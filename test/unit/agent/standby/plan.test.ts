@@ -37,7 +37,12 @@ type Case = [name: string, servers: Servers, change: Change, expected: string | 
 
 function situation(cluster: Cluster, servers: Servers, change: Change = {}): Situation {
   const token = current(cluster);
-  const own = { pointedAt: token, end: { timeline: 2, lsn: "0/200" }, wantsCopy: false, isStuckAtSwitchPoint: false };
+  const own = {
+    pointedAt: token,
+    end: { timeline: 2, lsn: "0/200" },
+    isRecloneAsked: false,
+    isStuckAtSwitchPoint: false,
+  };
   return { access: new FakeUpstream(servers), state: cluster.state, token, ...own, ...change };
 }
 
@@ -139,11 +144,11 @@ describe("the standby leader", () => {
         { upstream: withArchive },
         "follow host=e1",
       ],
-      ["is copied again on request", { e1: primary(longer) }, { wantsCopy: true }, "rebuild from host=e1"],
+      ["is copied again on request", { e1: primary(longer) }, { isRecloneAsked: true }, "rebuild from host=e1"],
       [
         "is not copied from an upstream that has no primary",
         { e1: demoted(longer) },
-        { wantsCopy: true },
+        { isRecloneAsked: true },
         "wait: the upstream has no writable primary to clone",
       ],
     ],
@@ -204,7 +209,7 @@ describe("another node of a standby cluster", () => {
         { upstream: archiveOnly },
         "rebuild from host=a",
       ],
-      ["copies the leader on request", { a: standby(longer) }, { wantsCopy: true }, "rebuild from host=a"],
+      ["copies the leader on request", { a: standby(longer) }, { isRecloneAsked: true }, "rebuild from host=a"],
     ],
     planFor,
   );
@@ -295,13 +300,13 @@ describe("another node of a standby cluster", () => {
         [
           "is not replaced by a copy of a leader that lacks the last WAL",
           incomplete,
-          { wantsCopy: true },
+          { isRecloneAsked: true },
           /^wait: the standby leader a lacks WAL/,
         ],
         [
           "can be replaced by a copy of a leader that has it",
           { a: standby(longer) },
-          { wantsCopy: true },
+          { isRecloneAsked: true },
           "rebuild from host=a",
         ],
         ["follows a leader that lacks the last WAL", incomplete, {}, "follow host=a"],

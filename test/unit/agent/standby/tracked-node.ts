@@ -27,14 +27,14 @@ export class TrackedNode extends ScriptedNode {
   isAuthenticated = true;
   keepsDelay = false;
 
-  readonly rejoiner: Pick<Rejoiner, "rebuildAsked" | "rejoin" | "cancelRebuild"> = {
-    rebuildAsked: false,
+  readonly rejoiner: Pick<Rejoiner, "isRecloneAsked" | "rejoin" | "cancelReclone"> = {
+    isRecloneAsked: false,
     rejoin: async (action) => {
       this.rejoins.push(action);
       await this.step(action.method);
     },
-    cancelRebuild: (why) => {
-      this.rejoiner.rebuildAsked = false;
+    cancelReclone: (why) => {
+      this.rejoiner.isRecloneAsked = false;
       this.cancellations.push(why);
     },
   };

@@ -176,7 +176,7 @@ describe("a standby", () => {
     const cluster = quorumCluster();
     const token = granted(cluster, 3);
     cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/200" });
-    const asked = { rebuildAsked: true, server: { markerToken: cluster.first, timeline: 2, replayLsn: "0/200" } };
+    const asked = { isRecloneAsked: true, server: { markerToken: cluster.first, timeline: 2, replayLsn: "0/200" } };
     expect("follow", cluster, asked);
     cluster.opened(3, "0/200");
     assert.equal(expect("rejoin", cluster, asked).method, "rebuild");

@@ -123,10 +123,10 @@ for (const [when, happen, cause] of [
 test("a requested copy is made only by a standby of a writable primary", () => {
   const cluster = steadyCluster();
   const server = { followingToken: cluster.first, streaming: true, markerToken: cluster.first, timeline: 2 };
-  const asked = { rebuildAsked: true, pointedAt: cluster.first, server };
+  const asked = { isRecloneAsked: true, pointedAt: cluster.first, server };
   const action = decideNode(nodeInput(cluster.state, asked));
   assert.equal(action.type === "rejoin" && action.method, "rebuild");
-  assert.equal(decideNode(nodeInput(cluster.state, { ...asked, rebuildAsked: false })).type, "none");
+  assert.equal(decideNode(nodeInput(cluster.state, { ...asked, isRecloneAsked: false })).type, "none");
   const primary = { ...asked, selfId: 1, promotedUnder: cluster.first, server: { ...server, inRecovery: false } };
   assert.notEqual(decideNode(nodeInput(cluster.state, primary)).type, "rejoin");
   cluster.begin();

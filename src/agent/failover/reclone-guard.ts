@@ -15,22 +15,22 @@ import type { Millis } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import { Problems } from "../runtime/logger.js";
 
-export interface CopyGuardOptions extends NodeContext {
+export interface RecloneGuardOptions extends NodeContext {
   /** The token of the rejoin that `prepare` abandoned before this start, or "". */
   readonly rejoinGivenUp: string;
   /** True if that rejoin found a bad checksum on its source. */
   readonly isSourceDamaged?: boolean;
 }
 
-export class CopyGuard {
-  readonly #options: CopyGuardOptions;
+export class RecloneGuard {
+  readonly #options: RecloneGuardOptions;
   readonly #problems: Problems;
   #suspected: { readonly token: Token; readonly suspicion: Suspicion | null } | null = null;
   #wantedSinceMs: Millis | null = null;
   #finding: Finding | null = null;
   #askedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(options: CopyGuardOptions) {
+  constructor(options: RecloneGuardOptions) {
     this.#options = options;
     this.#problems = new Problems(options.log, options.clock.now);
   }
