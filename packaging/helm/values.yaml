@@ -119,7 +119,7 @@ pooler:
 
 # Set either repository or existingClaim. Run "pg_replica backup disable" before you unset it.
 backup:
-  # Such as s3://backups/orders.
+  # Such as s3://backups/orders or azure://backups/orders. For sftp://, mount the key and known_hosts with extraVolumeMounts.
   repository: ""
   # A ReadWriteMany claim.
   existingClaim: ""

@@ -209,6 +209,11 @@ test("the PodMonitor is optional", () => {
   assert.deepEqual([ofKind(plain, "PodMonitor").length, ofKind(full, "PodMonitor").length], [0, 1]);
 });
 
+test("each kind of repository that needs no volume reaches the container", () => {
+  for (const repository of ["azure://c/p", "sftp://user@vault:2222/p"])
+    assert(JSON.stringify(render({ backup: { repository } })).includes(`"--repo=${repository}"`), repository);
+});
+
 test("parameters and the restore target reach the container unchanged", () => {
   const { args = [], env = [] } = ofKind(full, "StatefulSet")[0]?.spec.template?.spec.containers[0] ?? {};
   // Kubernetes reads $$ as $.
