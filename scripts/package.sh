@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Builds the packages for the nodes and for the applications' hosts, and prints their paths. They include Node.js, and are
-# for this machine's architecture and release of its distribution.
+# Builds packages that include Node.js, and prints their paths. Without options, those are the nodes' .deb and .rpm.
+#   --cluster        build what machines like this one need: a package for the nodes and one for the applications' hosts,
+#                    in this system's format, with its release in their revision
 #   --pg MAJOR       PostgreSQL version (default: that of PG_CONFIG, else the installed one, else the one that apt prefers)
-#   --server         build only the package for the nodes
 #   --proxy          build only the package for an application's host, which needs no server
-#   --format FORMAT  deb, rpm or both (default: deb, or rpm on a system without dpkg)
+#   --format FORMAT  deb, rpm or both (default: both, or deb with --cluster; rpm on a system without dpkg)
 #   --runtime DIR    include the Node.js at DIR/bin/node (default: download the pinned official build)
 #   --release N      package revision; raise it when you rebuild a version (default: 1)
 #   --output DIR     where to put the packages (default: dist)
@@ -12,8 +12,7 @@
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
 
-wanted_major="" runtime="" release=1 output=$PWD/dist fast=false kinds=(server proxy) formats=(rpm)
-if have dpkg-deb; then formats=(deb); fi
+wanted_major="" runtime="" release=1 output=$PWD/dist fast=false is_for_cluster=false kinds=() formats=()
 proxy_prefix=/usr/lib/pg_replica-proxy
 # The values for @KEY@ in the templates.
 declare -A values
@@ -24,7 +23,8 @@ parse_options() {
       --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}"; continue ;;
       -h | --help) usage scripts/package.sh; exit ;;
       --fast) fast=true; shift; continue ;;
-      --server | --proxy) kinds=("${1#--}"); shift; continue ;;
+      --cluster) is_for_cluster=true; shift; continue ;;
+      --proxy) kinds=(proxy); shift; continue ;;
       --pg | --format | --runtime | --release | --output) [ -n "${2:-}" ] || die "option $1 needs a value" ;;
       *) die "unrecognized argument \"$1\"" "Try scripts/package.sh --help." ;;
     esac
@@ -39,6 +39,14 @@ parse_options() {
     esac
     shift 2
   done
+}
+
+choose_defaults() {
+  local default_kinds=(server) default_formats=(deb rpm)
+  if "$is_for_cluster"; then default_kinds=(server proxy) default_formats=(deb); fi
+  have dpkg-deb || default_formats=(rpm)
+  [ ${#kinds[@]} != 0 ] || kinds=("${default_kinds[@]}")
+  [ ${#formats[@]} != 0 ] || formats=("${default_formats[@]}")
 }
 
 # Prints the libraries that the programs below a directory need and that the directory does not contain.
@@ -161,7 +169,7 @@ build_deb() {
   stage "$root" "$name" "$prefix" "$datadir" /var/lib/postgresql /usr/share/zsh/vendor-completions
   values+=([ARCHITECTURE]=$(dpkg --print-architecture) [SIZE]=$(du -sk "$root" | cut -f1) [MORE_DEPENDS]=${needs_libatomic:+, libatomic1})
   read -r codename suffix < <(distribution)
-  if [[ $release =~ ^[0-9]+$ ]]; then revision+=$suffix; fi
+  if "$is_for_cluster" && [[ $release =~ ^[0-9]+$ ]]; then revision+=$suffix; fi
   values+=([RELEASE]=$revision [SUITE]=$codename)
   mkdir "$root/DEBIAN"
   fill "packaging/debian/$control" | grep -v '^#' >"$root/DEBIAN/control"
@@ -195,6 +203,7 @@ publish() {
 }
 
 parse_options "$@"
+choose_defaults
 umask 022
 if [ -n "$runtime" ]; then
   check_runtime_version

@@ -14,7 +14,8 @@
 #   --skip-node-check       do not ask Debian's mirror whether Node.js may lack security fixes
 #   --no-build              only add the given packages, and write and sign the indexes again
 #   --fast                  do not compress the packages
-# Each DEB is a further package from scripts/package.sh, such as one that was built on another release of Ubuntu.
+# Each DEB is a further package from scripts/package.sh --cluster, such as one that was built on another release of Ubuntu.
+# Without --all and --pg, a folder that has a Helm chart gets everything again, for each release of Debian that it has.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
 source scripts/lib/private-apt.sh
@@ -57,6 +58,14 @@ parse_options() {
   # The URL is published in HTML, in commands and in apt's sources, where none of these characters needs quoting.
   [[ $base_url =~ ^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]+)?(/[A-Za-z0-9._~%+-]+)*$ ]] ||
     die "invalid base URL \"$base_url\"" "Use http:// or https://, a host and an optional path, without a password or a query."
+}
+
+# Release 0.7.0 built everything by default. Its command line must not leave a part of that folder behind.
+continue_folder() {
+  if ! "$building" || "$building_all" || [ ${#majors[@]} != 0 ] || [ ! -d "$output/charts" ]; then return; fi
+  building_all=true
+  [ ${#suites[@]} != 0 ] || mapfile -t suites < <(debian_suites "$output")
+  say "the folder has a complete release, so this one is built with --all" "${suites[@]/#/--suite }"
 }
 
 install_tools() {
@@ -127,6 +136,7 @@ clean_up() {
 }
 
 parse_options "$@"
+continue_folder
 umask 022
 install_tools
 work=$(mktemp -d)

@@ -74,7 +74,7 @@ jobs:
         with:
           persist-credentials: false
       - name: Build the packages
-        run: scripts/package.sh --pg ${{ matrix.postgres }}
+        run: scripts/package.sh --cluster --pg ${{ matrix.postgres }}
       - name: Install the nodes' package, and fail over
         run: apt-get install -y ./dist/postgresql-*.deb && pg_replica demo --failover
       # The HAProxy of 22.04 is too old.

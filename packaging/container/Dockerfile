@@ -5,7 +5,7 @@ FROM ${BASE} AS build
 # An older major version to install as well, for "pg_replica upgrade".
 ARG UPGRADE_FROM=""
 COPY . /src
-RUN for major in "$PG_MAJOR" $UPGRADE_FROM; do /src/scripts/package.sh ${major:+--pg $major} --server --format deb --fast --output /packages || exit; done
+RUN for major in "$PG_MAJOR" $UPGRADE_FROM; do /src/scripts/package.sh ${major:+--pg $major} --format deb --fast --output /packages || exit; done
 
 FROM ${BASE}
 RUN --mount=from=build,source=/packages,target=/packages --mount=source=packaging/container,target=/scripts /scripts/install.sh /packages

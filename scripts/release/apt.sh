@@ -14,6 +14,9 @@ published_suites() { if [ -d "$staged/apt/pool" ]; then ls "$staged/apt/pool"; f
 # Prints what a suite's revisions end in, such as "deb 12" or "ubuntu 24.04", or nothing for a release without a number.
 release_of() { find "$staged/apt/pool/$1" -name '*.deb' | sed -nE 's/.*-[0-9]+\.([a-z]+)([0-9.]+)_[^_]+$/\1 \2/p' | sort -V | tail -n 1; }
 
+# debian_suites FOLDER: prints its suites that are releases of Debian, oldest first.
+debian_suites() { find "$1" -path "*/apt/pool/*.deb" | sed -nE 's|.*/([^/]+)/[^/]+\.deb([0-9]+)_[^_/]+$|\2 \1|p' | sort -nu | cut -d' ' -f2; }
+
 # Prints a suite, and those of the earlier releases of its distribution.
 suite_and_earlier() {
   local name number suite other_name other_number
@@ -45,7 +48,7 @@ check_deb() {
   IFS='|' read -r name version architecture deb_node deb_suite <<<"$fields"
   deb_suite=${deb_suite:-${suite_of_suffix[${version##*.}]:-}} deb_name=${name}_${version}_$architecture.deb
   [[ $deb_suite =~ ^[a-z][a-z0-9.-]*$ ]] && [ -n "$deb_node" ] || die "\"$1\" was not built for a repository" \
-    "Build it with this release's scripts/package.sh."
+    "Build it with this release's scripts/package.sh --cluster."
   check_is_newer "$deb_suite" "$name" "$version" "$architecture"
 }
 
@@ -62,7 +65,7 @@ report_outdated() {
     name=${file##*/}
     compgen -G "${file%/*}/${name%%_*}_$version-*_${name##*_}" >/dev/null || echo "${name%%_*} for $(basename "${file%/*}")"
   done | sort -u | while read -r name; do
-    warn "the folder has no version $version of $name" "Build it with scripts/package.sh, and add it with --no-build."
+    warn "the folder has no version $version of $name" "Build it with scripts/package.sh --cluster, and add it with --no-build."
   done
 }
 

@@ -5,6 +5,5 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 versions=()
 while [[ $1 == --pg=* ]]; do versions+=("$1"); shift; done
-# The proxy's package suits every version.
-scripts/package.sh "${versions[@]:0:1}" "$@"
-for version in "${versions[@]:1}"; do scripts/package.sh --server "$version" "$@"; done
+# Each run replaces the proxy's package, which suits every version.
+for version in "${versions[@]:-}"; do scripts/package.sh --cluster ${version:+"$version"} "$@"; done

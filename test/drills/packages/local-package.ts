@@ -21,7 +21,7 @@ let built: Promise<string> | undefined;
 
 /** Returns a directory with the .deb, which is built once for each test file. */
 export function localPackage(): Promise<string> {
-  built ??= build("--server");
+  built ??= build();
   return built;
 }
 

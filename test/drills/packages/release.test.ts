@@ -50,6 +50,14 @@ describe("a complete release", { skip: containerProblem }, () => {
     assert.match(manifests, /^kind: StatefulSet$/m);
   });
 
+  it("the command line of 0.7.0 would build all of that folder again, but not under the same revision", async () => {
+    const options = `--key '${repository.key}' --base-url ${repository.url} --output '${repository.folder}'`;
+    await assert.rejects(
+      execute(shell(`scripts/release.sh ${options}`)),
+      /built with --all --suite bookworm --suite trixie\n.*is not newer than/s,
+    );
+  });
+
   it("an upgrade to Debian 13 replaces the proxy's package, and PostgreSQL 15 still gets updates", async (t) => {
     const machine = new Machine(await freshImage(debian12));
     t.after(() => machine.destroy());

@@ -31,7 +31,7 @@ export class Repository {
 
   /** @param files packages whose revision names their release of Debian, as in 1.deb12 */
   static withPackages(files: readonly string[]): Promise<Repository> {
-    return Repository.#create((repository) => createKey(repository.#key), files);
+    return Repository.#create((repository) => createKey(repository.key), files);
   }
 
   /** @param directory has the folder `public`, which is copied, and its key `secret.asc` */
@@ -63,7 +63,7 @@ export class Repository {
     return join(this.#directory, "public");
   }
 
-  get #key(): string {
+  get key(): string {
     return join(this.#directory, "secret.asc");
   }
 
@@ -115,7 +115,7 @@ export class Repository {
 
   /** The packages of a test include whichever Node.js the machine has. */
   async #publish(files: readonly string[]): Promise<void> {
-    const options = ["--key", this.#key, "--base-url", this.url, "--output", this.folder];
+    const options = ["--key", this.key, "--base-url", this.url, "--output", this.folder];
     await execute(["scripts/release.sh", "--no-build", "--skip-node-check", ...options, ...files]);
   }
 

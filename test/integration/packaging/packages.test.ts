@@ -32,7 +32,7 @@ before(() => {
   writeFileSync(join(runtime, "bin/node"), `#!/bin/sh\nexec '${process.execPath}' "$@"\n`, { mode: 0o755 });
   writeFileSync(join(runtime, "LICENSE"), "the runtime's licence");
   const env = { ...withCompilerCache, PGDATA: "/builders/data" };
-  const options = ["--format=both", "--fast", "--runtime", runtime, "--output", directory];
+  const options = ["--cluster", "--format=both", "--fast", "--runtime", runtime, "--output", directory];
   [deb = "", rpm = "", proxyDeb = "", proxyRpm = ""] = run("scripts/package.sh", options, { env }).split("\n");
   run("dpkg-deb", ["-x", deb, root]);
 });
