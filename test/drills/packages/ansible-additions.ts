@@ -11,6 +11,14 @@ export async function holdersOf(site: Site, nodes: readonly Host[], address: str
   return nodes.filter((_, at) => shown[at] !== "").join();
 }
 
+/** Takes dpkg's lock as an automatic upgrade does, and keeps it for a while after the role has begun to try an installation. */
+export async function imitateUpgrade(machine: Machine): Promise<void> {
+  const script = `import fcntl, os, time
+lock = open("/var/lib/dpkg/lock-frontend", "w"); fcntl.lockf(lock, fcntl.LOCK_EX)
+os.system("journalctl --follow --lines=0 | grep -q 'apt_trial.*Invoked'"); time.sleep(15)`;
+  await machine.run(`cat > /run/upgrade.py <<'END'\n${script}\nEND\nsystemd-run python3 /run/upgrade.py`);
+}
+
 export class Prometheus {
   private constructor(private readonly machine: Machine) {}
 

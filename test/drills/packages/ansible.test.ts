@@ -8,7 +8,7 @@ import { bindir } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { intoNamespace } from "../../lab/namespaces.js";
 import { Writer } from "../applications/writer.js";
-import { holdersOf, Prometheus } from "./ansible-additions.js";
+import { holdersOf, imitateUpgrade, Prometheus } from "./ansible-additions.js";
 import { type Host, type PlaybookRun, Site } from "./ansible-site.js";
 import { asApplication } from "./application-host.js";
 import { localRelease, localRepository, withLocalPackage } from "./local-package.js";
@@ -169,12 +169,23 @@ function testRole(programs: string): void {
     assert.deepEqual(warnings.match(/Node \w+(?= at \S+ is a running member)/g), ["Node db3"]);
   });
 
+  async function waitForAddressToLeave(former: Host, address: string): Promise<void> {
+    const other = nodes.find((host) => host !== former) ?? assert.fail();
+    const hasMoved = async () => {
+      const [now, found] = [(await list(other)).primary, await holdersOf(site, nodes, address)];
+      return (now !== former && found === now) || `${now} is the primary, and the address is on "${found}"`;
+    };
+    await waitFor("the address to follow the primary", hasMoved, timeoutMs, pollMs);
+  }
+
   it("two variables add a virtual IP address and postgres_exporter, which follow a failover without an alert", async () => {
     const additions = ["-e", "pg_replica_virtual_ip=10.77.0.100", "-e", "pg_replica_postgres_exporter=true"];
     const holders = () => holdersOf(site, nodes, "10.77.0.100");
     const direct = urlWithPassword.replace("127.0.0.1:5000", "10.77.0.100");
     const write = () => asApplication(site.networkOf("app"), direct, "INSERT INTO orders DEFAULT VALUES");
     await expectFailure(/is the address of a node/, "--limit=db1", "-e", "pg_replica_virtual_ip=10.77.0.3");
+    await imitateUpgrade(site.on("db2"));
+    await site.on("db3").run("find /var/lib/apt/lists -name '*Packages*' -delete");
     await succeed(...additions);
     const primary: Host = (await list("db1")).primary;
     assert.equal(await holders(), primary);
@@ -185,24 +196,24 @@ function testRole(programs: string): void {
     await prometheus.expectQuiet(3);
 
     await site.on(primary).run("systemctl kill --kill-whom=main --signal=KILL pg_replica");
-    const hasMoved = async () => {
-      const [now, found] = [(await list("db1")).primary, await holders()];
-      return (now !== primary && found === now) || `${now} is the primary, and the address is on "${found}"`;
-    };
-    await waitFor("the address to follow the primary", hasMoved, timeoutMs, pollMs);
+    await waitForAddressToLeave(primary, "10.77.0.100");
     await waitFor("a write at that address", () => write().then(() => true), timeoutMs, pollMs);
     await waitForHealthy();
     await prometheus.expectQuiet(3);
     await site.on("app").run("systemctl stop prometheus");
   });
 
-  it("the virtual IP address can be changed and given up, also if the role does not own the configuration", async () => {
+  it("the virtual IP address can be changed, leaves a stopped node, and can be given up, also if the role does not own the configuration", async () => {
     site.editInventory("pg_replica_config:", "unused:");
     await succeed("--limit=pg_replica_nodes", "-e", "pg_replica_virtual_ip=10.77.0.101");
     assert.equal(await holdersOf(site, nodes, "10.77.0.100"), "");
-    assert.equal(await holdersOf(site, nodes, "10.77.0.101"), (await list("db1")).primary);
+    const primary: Host = (await list("db1")).primary;
+    assert.equal(await holdersOf(site, nodes, "10.77.0.101"), primary);
+    await site.on(primary).run("systemctl stop pg_replica");
+    await waitForAddressToLeave(primary, "10.77.0.101");
     await succeed("--limit=pg_replica_nodes");
     site.editInventory("unused:", "pg_replica_config:");
+    await waitForHealthy();
     assert.equal(await holdersOf(site, nodes, "10.77.0.101"), "");
     assert.equal(await sql(site.on("db2"), "SHOW pg_replica.on_role_change"), "");
     assert.equal(await site.on("db2").run("find /etc/sudoers.d /usr/local -name 'pg_replica*'"), "");

@@ -2,11 +2,12 @@
 // @tier release
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { after, test } from "node:test";
 import { parse } from "yaml";
+import { isSameCluster } from "../../../src/features/proxy/cli/setup/token.js";
 
 const home = mkdtempSync(join(tmpdir(), "pgr-"));
 after(() => rmSync(home, { recursive: true }));
@@ -35,6 +36,27 @@ test("the role and the example pass ansible-lint", () => expectSuccess("ansible-
 
 test("the example playbook passes a syntax check with its inventory", () =>
   expectSuccess("ansible-playbook", "--syntax-check", "-i", "inventory.yml", "playbook.yml"));
+
+test("the role takes a proxy for another cluster's when proxy setup does", () => {
+  const proxyNodes = ["a", "b", "c"];
+  const clusterAt = (key: string, hosts: string[]) => ({ key, agents: hosts.map((host) => `http://${host}:8008`) });
+  const tasks = ["abc", "abx", "axy", "xyz", "a", "abxyz"].map(([...hosts]) => ({
+    assert: {
+      that: `pg_replica_serves_other != ${isSameCluster(clusterAt("new", hosts), clusterAt("old", proxyNodes))}`,
+    },
+    vars: {
+      pg_replica_machine: { has_proxy: true, proxy_nodes: proxyNodes },
+      pg_replica_answers: hosts.map(() => ({ hosts })),
+    },
+  }));
+  const variables = resolve("packaging/ansible/roles/pg_replica/vars/main.yml");
+  const playbook = join(home, "proxy.json");
+  writeFileSync(
+    playbook,
+    JSON.stringify([{ hosts: "localhost", gather_facts: false, vars_files: [variables], tasks }]),
+  );
+  expectSuccess("ansible-playbook", playbook);
+});
 
 test("the manual lists every variable, and the specification has the role's defaults", () => {
   const { main, proxy } = read("meta/argument_specs.yml").argument_specs;

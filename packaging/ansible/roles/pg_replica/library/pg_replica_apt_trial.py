@@ -1,6 +1,7 @@
 """Asks apt whether an installation would work. It changes only apt's lists of the machine's existing sources."""
 
 import os
+import time
 
 from ansible.module_utils.basic import AnsibleModule
 
@@ -24,11 +25,34 @@ options:
 """
 
 SOURCE = "pg_replica.sources"
+LOCKS = ("/var/lib/apt/lists/lock", "/var/lib/dpkg/lock-frontend")
+LOCK_WAIT_SECONDS = 1800
 
 REQUIREMENTS = (
     "A version of PostgreSQL that the distribution lacks needs the PGDG repository, and a package of pg_replica that was built with --pg. "
     "A proxy needs HAProxy 2.6 and PgBouncer 1.18, or later. Build the packages on the release that this machine runs."
 )
+
+
+def is_locked(path):
+    try:
+        with open(path, encoding="utf-8") as file:
+            os.lockf(file.fileno(), os.F_TEST, 0)
+    except OSError as error:
+        return isinstance(error, (BlockingIOError, PermissionError))
+    return False
+
+
+def wait_for_locks(module):
+    """A new machine may be installing its automatic upgrades. Neither "apt-get update" nor dpkg would wait for them."""
+    deadline = time.monotonic() + LOCK_WAIT_SECONDS
+    while locked := [path for path in LOCKS if is_locked(path)]:
+        if time.monotonic() > deadline:
+            module.fail_json(
+                msg=f"Another program has held {locked[0]} for {LOCK_WAIT_SECONDS // 60} minutes, so nothing was installed. "
+                "Let it finish, and run the playbook again."
+            )
+        time.sleep(1)
 
 
 def apt_get(module, arguments, settings):
@@ -58,7 +82,8 @@ def read_repository(module, parts, lists):
     if complaint is not None:
         module.fail_json(
             msg=f"apt cannot use the repository, so it was not added: {complaint} Check the URL and the key. "
-            "If it lacks this machine's release, run scripts/package.sh on that release, and add the files with scripts/release.sh --no-build."
+            "If it lacks this machine's release, run scripts/package.sh --cluster on that release, "
+            "and add the files with scripts/release.sh --no-build."
         )
     return settings
 
@@ -72,7 +97,9 @@ def main():
         },
         supports_check_mode=True,
     )
-    packages = module.params["packages"]
+    # Only Ansible's module understands a minimum version.
+    packages = [package.partition(">=")[0] for package in module.params["packages"]]
+    wait_for_locks(module)
     parts, lists = (f"{module.params['directory']}/{name}" for name in ("parts", "lists"))
     settings = read_repository(module, parts, lists) if module.params["source"] else {}
     # An unrelated source may be broken. If a needed one is, a package will be missing.
@@ -85,6 +112,8 @@ def main():
         names = ", ".join(os.path.basename(package) for package in packages)
         advice = REQUIREMENTS if stale is None else f"apt-get update has also failed: {stale}"
         module.fail_json(msg=f"apt cannot install {names}, so nothing was installed: {complaint} {advice}")
+    # The automatic upgrades follow the update of the lists.
+    wait_for_locks(module)
     module.exit_json()
 
 

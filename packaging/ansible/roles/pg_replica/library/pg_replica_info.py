@@ -33,19 +33,21 @@ def has_file(name):
     return os.path.exists(f"/etc/pg_replica/{name}")
 
 
+def read_json(path):
+    with open(path, encoding="utf-8") as file:
+        return json.load(file)
+
+
 def inspect_proxy(options):
     directory = ["/var/lib/pg_replica-proxy", *re.findall(r"--directory[= ](\S+)", " ".join(options))][-1]
     if not os.path.exists(f"{directory}/proxy.json"):
         return {"has_proxy": False, "proxy_nodes": []}
-    with open(f"{directory}/follow.json", encoding="utf-8") as file:
-        return {"has_proxy": True, "proxy_nodes": [urlsplit(agent).hostname for agent in json.load(file)["agents"]]}
+    agents = read_json(f"{directory}/follow.json")["agents"]
+    return {"has_proxy": True, "proxy_nodes": [urlsplit(agent).hostname for agent in agents]}
 
 
 def own_name():
-    if not has_file("setup.json"):
-        return None
-    with open("/etc/pg_replica/setup.json", encoding="utf-8") as file:
-        return json.load(file)["nodeId"]
+    return read_json("/etc/pg_replica/setup.json")["nodeId"] if has_file("setup.json") else None
 
 
 def warn_of_others(module, members, expected):

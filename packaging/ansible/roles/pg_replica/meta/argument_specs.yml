@@ -4,7 +4,7 @@ argument_specs:
     short_description: Make the hosts nodes of a cluster
     options:
       pg_replica_package_directory: &package_directory
-        description: The directory on the control machine that has the files of scripts/package.sh. If empty, the repository is used.
+        description: The directory on the control machine that has the files of scripts/package.sh --cluster. If empty, the repository is used.
         type: str
         default: ""
       pg_replica_repository_url: &repository_url
@@ -63,7 +63,7 @@ argument_specs:
         type: str
         default: ""
       pg_replica_backup_secrets:
-        description: The text of the file for --options-file, which has the keys for S3.
+        description: The text of the file for --options-file, which has the keys for S3 or Azure.
         type: str
         default: ""
       pg_replica_virtual_ip:

@@ -6,8 +6,8 @@
       not pg_replica_uses_repository
       or (pg_replica_repository_url is match('[a-z]+:/[^\s@]+\Z') and pg_replica_repository_key | length > 0)
     fail_msg: >-
-      Set pg_replica_package_directory to the directory that scripts/package.sh has filled. Or set pg_replica_repository_key and
-      pg_replica_repository_url, which must be a URL without spaces or credentials. Put a password in /etc/apt/auth.conf.d.
+      Set pg_replica_package_directory to the directory that scripts/package.sh --cluster has filled. Or set pg_replica_repository_key
+      and pg_replica_repository_url, which must be a URL without spaces or credentials. Put a password in /etc/apt/auth.conf.d.
     quiet: true
 
 - name: Look at the installed package
@@ -16,11 +16,12 @@
     version: "{{ pg_replica_version | string }}"
     directory: "{{ pg_replica_package_directory }}"
     files: "{{ [] if pg_replica_uses_repository else query('ansible.builtin.fileglob', pg_replica_files ~ '/*.deb') | map('basename') | list }}"
+    others: "{{ pg_replica_other_packages }}"
   register: pg_replica_installation
 
 # A run that has nothing to install depends neither on the repository nor on the files.
 - name: Prepare the installation
-  when: pg_replica_installation.file | length > 0 or (pg_replica_uses_repository and pg_replica_needs_repository)
+  when: pg_replica_needs_file or pg_replica_needs_repository or pg_replica_installation.lacks_others
   block:
     - name: Create a temporary directory
       ansible.builtin.tempfile:
@@ -45,24 +46,25 @@
       check_mode: false
       changed_when: false
       diff: false
+      when: pg_replica_needs_file or pg_replica_needs_repository
 
     - name: Check that apt can install everything
       pg_replica_apt_trial:
-        packages: "{{ [pg_replica_package_spec if pg_replica_uses_repository else pg_replica_copy] + pg_replica_other_packages }}"
+        packages: "{{ pg_replica_wanted_package + pg_replica_other_packages }}"
         directory: "{{ pg_replica_temporary.path }}"
-        source: "{{ pg_replica_source | replace(pg_replica_keyring, pg_replica_copy) if pg_replica_uses_repository else '' }}"
+        source: "{{ pg_replica_source | replace(pg_replica_keyring, pg_replica_copy) if pg_replica_needs_repository else '' }}"
 
     # In check mode, Ansible's module would have to install python3-apt first.
     - name: Report the package
       ansible.builtin.debug:
         msg: "{{ inventory_hostname }} would get {{ pg_replica_installation.file }}."
       changed_when: true
-      when: ansible_check_mode and not pg_replica_uses_repository
+      when: ansible_check_mode and pg_replica_needs_file
 
     - name: Install pg_replica from the file
       ansible.builtin.apt:
         deb: "{{ pg_replica_copy }}"
-      when: not ansible_check_mode and not pg_replica_uses_repository
+      when: not ansible_check_mode and pg_replica_needs_file
   always:
     - name: Remove the temporary directory
       ansible.builtin.file:

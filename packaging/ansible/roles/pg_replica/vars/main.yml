@@ -4,9 +4,11 @@ pg_replica_uses_repository: "{{ pg_replica_package_directory | length == 0 }}"
 pg_replica_files: "{{ pg_replica_package_directory | expanduser | realpath }}"
 pg_replica_copy: "{{ pg_replica_temporary.path }}/{{ pg_replica_keyring | basename if pg_replica_uses_repository else pg_replica_installation.file }}"
 pg_replica_package_spec: "{{ pg_replica_package ~ ('' if pg_replica_version in ['', 'latest'] else '=' ~ pg_replica_version) }}"
+pg_replica_needs_file: "{{ pg_replica_installation.file | length > 0 }}"
 pg_replica_needs_repository: >-
-  {{ not pg_replica_installation.is_installed or pg_replica_version | string | length > 0
-     or pg_replica_installation.source != pg_replica_source }}
+  {{ pg_replica_uses_repository and (not pg_replica_installation.is_installed or pg_replica_version | string | length > 0
+     or pg_replica_installation.source != pg_replica_source) }}
+pg_replica_wanted_package: "{{ [pg_replica_copy] if pg_replica_needs_file else [pg_replica_package_spec] if pg_replica_needs_repository else [] }}"
 pg_replica_source: |
   Types: deb
   URIs: {{ pg_replica_repository_url.rstrip('/') }}/apt
@@ -53,11 +55,13 @@ pg_replica_unfinished: "{{ pg_replica_answers | selectattr('state', 'eq', 'unfin
 pg_replica_names: "{{ pg_replica_answers | selectattr('state', 'eq', 'node') | map(attribute='name') | list }}"
 pg_replica_known_names: "{{ [] if pg_replica_silent or none in pg_replica_names else pg_replica_names }}"
 
-# False if no node has answered.
+# The rule of "proxy setup" for a new token: one common address is not enough, because a lost node's address may have passed to
+# another cluster. False if no node has answered.
 pg_replica_serves_other: >-
   {{ pg_replica_machine.has_proxy and pg_replica_hosts | length > 0
-     and pg_replica_hosts | intersect(pg_replica_machine.proxy_nodes) | length == 0 }}
-pg_replica_hosts: "{{ pg_replica_answers | map(attribute='hosts') | flatten }}"
+     and 2 * (pg_replica_hosts | intersect(pg_replica_proxy_hosts) | length) <= [pg_replica_hosts | length, pg_replica_proxy_hosts | length] | min }}
+pg_replica_hosts: "{{ pg_replica_answers | map(attribute='hosts') | flatten | unique | list }}"
+pg_replica_proxy_hosts: "{{ pg_replica_machine.proxy_nodes | unique | list }}"
 pg_replica_needs_token: "{{ not pg_replica_machine.has_proxy or (pg_replica_serves_other and '--move' in pg_replica_proxy_options) }}"
 
 # The host that can issue tokens, or "".
