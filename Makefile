@@ -103,6 +103,8 @@ install-standalone: install-extension install-move-functions
 
 uninstall:
 	$(EXTENSION_MAKE) uninstall DESTDIR="$(DESTDIR)"
+# Releases 0.4.0 to 0.7.0 installed more scripts.
+	rm -f "$(DESTDIR)$(datadir)"/extension/pg_replica--*.sql
 	rm -f "$(DESTDIR)$(AGENT_DIR)/pg_replica.mjs" "$(DESTDIR)$(AGENT_DIR)/build-id" "$(DESTDIR)$(BINDIR)/pg_replica"
 	rm -f "$(DESTDIR)$(AGENT_DIR)/launcher.cjs" "$(DESTDIR)$(AGENT_DIR)/launcher.cache" "$(DESTDIR)$(AGENT_DIR)/move-functions.sh"
 	rm -rf "$(DESTDIR)$(AGENT_DIR)/agent" "$(DESTDIR)$(RUNTIME_DIR)" "$(DESTDIR)$(BINDIR)/pg_replica_node"

@@ -37,19 +37,20 @@ function nextVersion(): Record<string, string> {
 }
 
 /**
- * An installation of its own that has these scripts too: PostgreSQL finds its files by where its program lies.
+ * An installation of its own with only these scripts of pg_replica, whatever earlier releases have left: PostgreSQL finds its files by where its program lies.
  * @returns the program
  */
 function installationWith(root: string, files: Readonly<Record<string, string>>): string {
-  const linkAll = (from: string, except: string) => {
+  const linkAll = (from: string, except?: RegExp) => {
     mkdirSync(join(root, from), { recursive: true });
-    for (const name of readdirSync(from)) if (name !== except) symlinkSync(join(from, name), join(root, from, name));
+    for (const name of readdirSync(from))
+      if (!except?.test(name)) symlinkSync(join(from, name), join(root, from, name));
   };
   const share = pgConfig("--sharedir");
-  linkAll(share, "extension");
-  linkAll(join(share, "extension"), "");
+  linkAll(share, /^extension$/);
+  linkAll(join(share, "extension"), /^pg_replica--/);
   for (const [name, text] of Object.entries(files)) writeFileSync(join(root, share, "extension", name), text);
-  linkAll(pgConfig("--pkglibdir"), "");
+  linkAll(pgConfig("--pkglibdir"));
   const program = join(bindir, "postgres");
   mkdirSync(join(root, bindir), { recursive: true });
   copyFileSync(program, join(root, program));
@@ -61,7 +62,7 @@ let server: FakeAgentServer | null = null;
 
 before(async () => {
   server = await FakeAgentServer.create();
-  server.program = installationWith(root, nextVersion());
+  server.program = installationWith(root, { ...Object.fromEntries(sqlFiles), ...nextVersion() });
   await server.start();
   await server.makeWritable();
 });
@@ -121,6 +122,11 @@ test("every version updates to the current and the next one, with the same resul
     assert(wanted.length > 15, "there is something to compare");
     for (const from of versions) assert.deepEqual(await updated(from, to), wanted, `${from} to ${to}`);
   }
+});
+
+test("0.4.0 to 0.7.0 are created through updates, and have the objects of 0.3.0 as they did when released", async () => {
+  const wanted = await fresh("0.3.0");
+  for (const version of ["0.4.0", "0.5.0", "0.6.0", "0.7.0"]) assert.deepEqual(await fresh(version), wanted, version);
 });
 
 test("the update from 0.1.0 keeps users' grants and views", async () => {
