@@ -6,10 +6,9 @@
 import { userInfo } from "node:os";
 import type pg from "pg";
 import type { AgentHandle } from "../../../agent/environment.js";
-import { describeError } from "../../../control/errors.js";
-import { roleOf } from "../../../postgres/access/session-settings.js";
+import { findSuperuser, isSuperuser, type LocalSocket, socketDsn } from "../../../postgres/access/local-superuser.js";
 import { oneRow, withConnection } from "../../../postgres/client/connection.js";
-import { databaseOf, formatConninfo, parseConninfo } from "../../../postgres/client/conninfo.js";
+import { databaseOf } from "../../../postgres/client/conninfo.js";
 import { rawValue } from "../../../postgres/client/libpq.js";
 import { LoginError } from "../../../postgres/client/login-error.js";
 import { isFault } from "./faults.js";
@@ -40,9 +39,7 @@ const setUpSql = `
 SELECT oid, (SELECT count(set_config(key, value, false)) FROM json_each_text($1) WHERE current_setting(key, true) IS NOT NULL)
   FROM pg_database WHERE datname = current_database()`;
 
-const abilitiesSql = `
-SELECT current_setting('is_superuser')::bool AS "isSuperuser",
-       current_setting('pg_replica.page_hashes', true) IS NOT NULL AS "hashesPages"`;
+const hashesPagesSql = `SELECT current_setting('pg_replica.page_hashes', true) IS NOT NULL AS "hashesPages"`;
 
 export interface Session {
   readonly client: pg.Client;
@@ -63,36 +60,26 @@ export class Sessions {
    */
   async whyUnusable(): Promise<string | null> {
     if (this.#user !== null) return null;
-    const { username } = userInfo();
-    const reasons: string[] = [];
-    for (const user of new Set([username, roleOf(this.#config().advertiseDsn), "postgres"])) {
-      try {
-        const { isSuperuser, hashesPages } = await this.#inAnyDatabase((database) =>
-          withConnection(this.#dsn(user, database), options, (client) =>
-            oneRow<{ isSuperuser: boolean; hashesPages: boolean }>(client, abilitiesSql),
-          ),
-        );
-        if (!hashesPages) return "its server has not been restarted since pg_replica was upgraded";
-        if (isSuperuser) this.#user = user;
-        if (this.#user !== null) return null;
-        reasons.push(`role "${user}" is not a superuser`);
-      } catch (error) {
-        if (!isRefusal(error)) throw error;
-        reasons.push(describeError(error));
-      }
-    }
-    const fix = `add "local all ${username} peer" to its pg_hba.conf`;
-    return `no superuser can log in over its Unix socket (${reasons.join("; ")}); ${fix}`;
+    let hashesPages = true;
+    const examine = async (client: pg.Client) => {
+      ({ hashesPages } = await oneRow<{ hashesPages: boolean }>(client, hashesPagesSql));
+      return isSuperuser(client);
+    };
+    const tryRole = (user: string) =>
+      this.#inAnyDatabase((database) => withConnection(this.#dsn(user, database), options, examine));
+    const search = await findSuperuser(this.#socket(), tryRole, isRefusal);
+    if (!hashesPages) return "its server has not been restarted since pg_replica was upgraded";
+    if (search.kind === "none")
+      return `no superuser can log in over its Unix socket (${search.why}); add "${search.hbaLine}" to its pg_hba.conf`;
+    this.#user = search.user;
+    return null;
   }
 
   /** What is denied to an ordinary role is no fault of the server. The next request then looks for another role. */
   async hasLostPrivileges(): Promise<boolean> {
-    const isSuperuser = await this.openAny(({ client }) => oneRow<{ isSuperuser: boolean }>(client, abilitiesSql)).then(
-      (abilities) => abilities.isSuperuser,
-      (error: unknown) => !isRefusal(error),
-    );
-    if (!isSuperuser) this.#user = null;
-    return !isSuperuser;
+    const isLost = !(await this.openAny(({ client }) => isSuperuser(client)).catch((error) => !isRefusal(error)));
+    if (isLost) this.#user = null;
+    return isLost;
   }
 
   open<T>(database: Buffer, use: (session: Session) => Promise<T>): Promise<T> {
@@ -117,12 +104,12 @@ export class Sessions {
   }
 
   #dsn(user: string, database: Buffer): string {
+    return socketDsn(this.#socket(), user, rawValue(database));
+  }
+
+  #socket(): LocalSocket {
     const { server, advertiseDsn } = this.#config();
-    const credentials = [...parseConninfo(advertiseDsn)].filter(
-      ([keyword]) => keyword === "passfile" || (keyword === "password" && user === roleOf(advertiseDsn)),
-    );
-    const place = { host: server.socketDirectory, port: String(server.port), user, dbname: rawValue(database) };
-    return formatConninfo(new Map([...Object.entries(place), ...credentials]));
+    return { ...server, dsn: advertiseDsn };
   }
 }
 

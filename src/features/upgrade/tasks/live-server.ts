@@ -1,10 +1,8 @@
 /** Superuser sessions with the node's running server, which the upgrade needs in every database. */
-import { userInfo } from "node:os";
 import type pg from "pg";
-import { describeError } from "../../../control/errors.js";
-import { roleOf } from "../../../postgres/access/session-settings.js";
-import { oneRow, withConnection } from "../../../postgres/client/connection.js";
-import { databaseOf, formatConninfo, parseConninfo, withParameters } from "../../../postgres/client/conninfo.js";
+import { findSuperuser, isSuperuser, socketDsn } from "../../../postgres/access/local-superuser.js";
+import { withConnection } from "../../../postgres/client/connection.js";
+import { withParameters } from "../../../postgres/client/conninfo.js";
 import { useLibpqOf } from "../../../postgres/client/libpq.js";
 import { UpgradeError } from "./errors.js";
 import type { LiveNode } from "./types.js";
@@ -15,28 +13,16 @@ export class LiveServer {
     readonly signal: AbortSignal | undefined,
   ) {}
 
-  /** Tries the agents' role and the operating system's user over the Unix socket. @throws UpgradeError */
+  /** @throws UpgradeError */
   static async open(node: LiveNode, signal?: AbortSignal): Promise<LiveServer> {
     useLibpqOf(node.bindir);
-    const given = parseConninfo(node.dsn);
-    const reasons: string[] = [];
-    const { username } = userInfo();
-    for (const user of new Set([roleOf(node.dsn), username, "postgres"])) {
-      const credentials = [...given].filter(
-        ([keyword]) => keyword === "passfile" || (keyword === "password" && user === roleOf(node.dsn)),
-      );
-      const place = { host: node.socketDirectory, port: String(node.port), user, dbname: databaseOf(node.dsn) };
-      const server = new LiveServer(formatConninfo(new Map([...Object.entries(place), ...credentials])), signal);
-      const reason = await server
-        .session(null, (client) => oneRow<{ is_superuser: string }>(client, "SHOW is_superuser"))
-        .then((row) => (row.is_superuser === "on" ? null : `role "${user}" is not a superuser`), describeError);
-      if (reason === null) return server;
-      reasons.push(reason);
-    }
+    const serverFor = (user: string) => new LiveServer(socketDsn(node, user), signal);
+    const search = await findSuperuser(node, (user) => serverFor(user).session(null, isSuperuser));
+    if (search.kind === "found") return serverFor(search.user);
     throw new UpgradeError(
       "no-superuser",
-      `could not log in to the local server as a superuser: ${reasons.join("; ")}`,
-      `Let a superuser named "${username}" connect over the Unix socket, as with "local all ${username} peer" in pg_hba.conf.`,
+      `could not log in to the local server as a superuser: ${search.why}`,
+      `Let a superuser connect over the Unix socket, as with "${search.hbaLine}" in pg_hba.conf.`,
     );
   }
 

@@ -1,5 +1,6 @@
 /** What the parts of a major upgrade tell each other. The agent may import this file, because it has no code. */
 import type { Lsn } from "../../../control/values/lsn.js";
+import type { LocalSocket } from "../../../postgres/access/local-superuser.js";
 
 export interface NodeFiles {
   readonly pgdata: string;
@@ -9,12 +10,7 @@ export interface NodeFiles {
 }
 
 /** A node whose server is running. */
-export interface LiveNode extends NodeFiles {
-  readonly socketDirectory: string;
-  readonly port: number;
-  /** `pg_replica.advertise_dsn`, which supplies a role to try and the agents' database. */
-  readonly dsn: string;
-}
+export interface LiveNode extends NodeFiles, LocalSocket {}
 
 export interface Target {
   readonly major: number;
