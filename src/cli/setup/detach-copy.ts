@@ -1,6 +1,5 @@
 /** Removes from a stopped copy of a node everything that would reach its original. Every step can be repeated. */
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import pg from "pg";
 import { shellSettings } from "../../control/config/hooks.js";
@@ -12,9 +11,16 @@ import { emptyDirectory } from "../../postgres/directory/entries.js";
 import { changeSettingsFile, parseSettings } from "../../postgres/formats/config-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { parkingPlace } from "../../postgres/replication/marker.js";
+import { withSocketDirectory } from "../../postgres/server/isolation.js";
 import { isolatedServer, runSingleUserSql, runTool, type SingleUser, ToolError } from "../../postgres/server/tools.js";
 import { forgetChosenTimeline } from "../../postgres/wal/chosen-timeline.js";
-import { markDurably, readFileIfThere, removeFileDurably, restrictFile } from "../../storage/durable-file.js";
+import {
+  markDurably,
+  readFileIfThere,
+  removeFileDurably,
+  replaceFileDurably,
+  restrictFile,
+} from "../../storage/durable-file.js";
 import type { Terminal } from "../output/terminal.js";
 import type { LocalNode } from "./local-node.js";
 
@@ -71,32 +77,32 @@ const replaySettings = ["restore_command=false", "recovery_min_apply_delay=0", "
  * server first replays the WAL once, and exits at its end because it has not found its target.
  */
 async function replayWithLibrary(copy: SingleUser): Promise<void> {
-  await replayUntil(copy, "recovery_target_name=pg_replica: the end of the WAL");
-  // Only a shutdown at a target makes a restartpoint, which keeps single-user mode from repeating a database's copy.
-  await replayUntil(copy, "recovery_target=immediate");
+  // The server overwrites this file, and later steps would take its options for the node's.
+  const startOptions = join(copy.pgdata, "postmaster.opts");
+  const ofLastStart = readFileIfThere(startOptions) ?? "";
+  await withSocketDirectory(async (sockets) => {
+    await replayUntil(copy, sockets, "recovery_target_name=pg_replica: the end of the WAL");
+    // Only a shutdown at a target makes a restartpoint, which keeps single-user mode from repeating a database's copy.
+    await replayUntil(copy, sockets, "recovery_target=immediate");
+  }).finally(() => replaceFileDurably(startOptions, ofLastStart));
 }
 
 /** Runs a server that admits no client. */
-async function replayUntil(copy: SingleUser, target: string): Promise<void> {
-  const sockets = mkdtempSync(join(tmpdir(), "pg_replica-"));
+async function replayUntil(copy: SingleUser, sockets: string, target: string): Promise<void> {
   const settings = [
     ...replaySettings,
     target,
     "recovery_target_action=shutdown",
     "shared_preload_libraries=pg_replica",
-    "listen_addresses=",
     `unix_socket_directories="${sockets}"`,
     "unix_socket_group=",
     `external_pid_file=${join(sockets, "pid")}`,
-    "ssl=off",
   ];
   try {
     await runTool(isolatedServer(copy, settings));
   } catch (error) {
     const lines = error instanceof ToolError ? error.lastLines : [];
     if (!lines.some((line) => line.includes("recovery ended before configured recovery target"))) throw error;
-  } finally {
-    rmSync(sockets, { recursive: true, force: true });
   }
 }
 

@@ -18,7 +18,7 @@ import {
   splitLines,
   toRaw,
 } from "../formats/config-file.js";
-import { inEnglish, runTool, ToolError } from "../server/tools.js";
+import { runTool, ToolError } from "../server/tools.js";
 import { stagingPlace } from "../volumes/mounts.js";
 import { activeConfigFile } from "./active-file.js";
 import { parseBoolean, parseList } from "./start-settings.js";
@@ -166,7 +166,8 @@ export async function readSetting(options: Configured & { readonly name: string 
   // A copied configuration may name its source's data directory, whose postgresql.auto.conf would then be read.
   const place = options.name === "data_directory" ? [] : ["-c", `data_directory=${options.pgdata}`];
   // root may run postgres only if -C is the first option.
-  const args = ["-C", options.name, "-D", options.pgdata, ...config, ...place, ...inEnglish];
+  // The server's lc_messages overrides the environment, and the messages parsed here must be in English.
+  const args = ["-C", options.name, "-D", options.pgdata, ...config, ...place, "-c", "lc_messages=C"];
   const environment = { PG_REPLICA_DISABLE: "1" };
   // Standard error may carry log messages, such as one about a missing optional include.
   const output: string[] = [];

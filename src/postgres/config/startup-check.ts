@@ -10,6 +10,7 @@ import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { changeSettings, quoteSetting } from "../formats/config-file.js";
+import { assignments, readableLog } from "../server/isolation.js";
 import { runTool, ToolError } from "../server/tools.js";
 import { formatLibraries } from "./settings.js";
 import { parseList } from "./start-settings.js";
@@ -43,12 +44,10 @@ const bootstrapDirectories = [
   "pg_multixact/members",
 ];
 const overrides = [
+  ...assignments(readableLog),
   "listen_addresses=",
   "unix_socket_directories=",
-  "lc_messages=C",
   "log_line_prefix=",
-  "log_destination=stderr",
-  "log_min_messages=warning",
   "log_error_verbosity=default",
 ];
 

@@ -21,6 +21,7 @@ import { endAtOnce } from "../os/processes.js";
 import { StallGuard, type StallOptions, stallLimitOf, stallVariable } from "../os/stall-guard.js";
 import { usableWorkingDirectory } from "../os/working-directory.js";
 import { volumesForSyncfs } from "../volumes/file-systems.js";
+import { allWalKept, assignments, isolation, readableLog } from "./isolation.js";
 
 export class ToolError extends Error {
   override readonly name = "ToolError";
@@ -349,9 +350,6 @@ export async function runSingleUserRecovery(options: SingleUser): Promise<void> 
   await runTool(singleUser(options, "template1"));
 }
 
-/** The server's lc_messages overrides the environment, and the messages parsed here must be in English. */
-export const inEnglish = ["-c", "lc_messages=C"];
-
 /** Runs one-line statements on a stopped server, stopping at the first error. @throws ToolError */
 export async function runSingleUserSql(
   options: SingleUser & {
@@ -369,26 +367,16 @@ function singleUser(options: SingleUser, database: string, settings: readonly st
   return { ...run, args: ["--single", ...run.args, database] };
 }
 
-/** Runs `postgres` with pg_replica disabled. It archives nothing, and removes no WAL. */
+/** Runs a private server on a node's own configuration, with pg_replica disabled. */
 export function isolatedServer(options: SingleUser, settings: readonly string[]): ToolRun {
-  const args = ["-D", options.pgdata, ...inEnglish];
-  if (options.configFile !== undefined) args.push("-c", `config_file=${options.configFile}`);
-  for (const setting of [
-    "wal_keep_size=1000000",
-    "max_slot_wal_keep_size=-1",
-    "archive_mode=off",
+  const all = [
+    ...assignments({ ...isolation, ...allWalKept, ...readableLog }),
+    ...(options.configFile === undefined ? [] : [`config_file=${options.configFile}`]),
     "pg_replica.enabled=off",
     "session_preload_libraries=",
     "local_preload_libraries=",
-    // No standby can connect to confirm a commit.
-    "synchronous_commit=local",
-    // Log to stderr, so that errors can be reported.
-    "logging_collector=off",
-    "log_destination=stderr",
-    "log_min_messages=warning",
     ...settings,
-  ]) {
-    args.push("-c", setting);
-  }
+  ];
+  const args = ["-D", options.pgdata, ...all.flatMap((setting) => ["-c", setting])];
   return { ...options, tool: "postgres", args, environment: { PG_REPLICA_DISABLE: "1" }, cwd: options.pgdata };
 }

@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import {
   closeSync,
+  cpSync,
   existsSync,
   mkdirSync,
   openSync,
@@ -18,6 +19,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { detachDatabase } from "../../../src/cli/setup/detach-copy.js";
 import { renderConfig } from "../../../src/features/backups/process/config-file.js";
 import { listContents } from "../../../src/features/backups/state/listing.js";
 import { parseTarget } from "../../../src/features/backups/state/target.js";
@@ -26,19 +28,28 @@ import { archiveNow } from "../../../src/features/backups/tasks/archive-now.js";
 import { catalogName, recordDamage } from "../../../src/features/backups/tasks/catalog.js";
 import { readContents } from "../../../src/features/backups/tasks/contents.js";
 import { workDirectory } from "../../../src/features/backups/tasks/fetch-script.js";
+import type { BackupNode } from "../../../src/features/backups/tasks/node.js";
 import { pgbackrest } from "../../../src/features/backups/tasks/pgbackrest.js";
 import { planRestore } from "../../../src/features/backups/tasks/plan-restore.js";
 import { type RecoveredCopy, recoverCopy } from "../../../src/features/backups/tasks/recovery.js";
 import { restoreFiles } from "../../../src/features/backups/tasks/restore.js";
+import { verifyBackup } from "../../../src/features/backups/tasks/verify.js";
+import { runRestoreInto } from "../../../src/features/restore/cli/into.js";
+import { runPgUpgrade } from "../../../src/features/upgrade/tasks/pg-upgrade.js";
+import { createCluster, tryStart } from "../../../src/features/upgrade/tasks/scratch-cluster.js";
+import { runStatements } from "../../../src/features/upgrade/tasks/single-user.js";
 import { withConnection } from "../../../src/postgres/client/connection.js";
 import { withParameters } from "../../../src/postgres/client/conninfo.js";
 import { useLibpqOf } from "../../../src/postgres/client/libpq.js";
 import { readControlFile } from "../../../src/postgres/formats/control-file.js";
 import { descendantsOf, processTable } from "../../../src/postgres/os/process-activity.js";
 import { signalUnlessGone } from "../../../src/postgres/os/processes.js";
-import { account, bindir, temporaryDirectory } from "../../harness/installation.js";
+import { runSingleUserRecovery } from "../../../src/postgres/server/tools.js";
+import { account, bindir, major, runTool, temporaryDirectory } from "../../harness/installation.js";
 import { findPlace, Server } from "../../harness/server.js";
+import { fakeTerminal } from "../../unit/cli/fake-agent.js";
 import "../../support/pgbackrest.js";
+import { ActiveServer } from "./active-server.js";
 
 // The driver starts servers itself.
 if (account !== null) {
@@ -430,4 +441,48 @@ test("a repository that fails during replay is not taken for the end of the arch
   writeFileSync(join(archive, last.sort().at(-1) ?? ""), "damaged");
   const options = { directory, tablespaces, bindir, willArchive: false };
   await assert.rejects(recoverCopy(repository, planned, options), /recovery failed/);
+});
+
+test("a copy with a subscription, a scheduler and an archiver stays silent in every private server", async (t) => {
+  const original = new ActiveServer(await findPlace());
+  t.after(() => original.destroy());
+  await original.createBackupAndCrash();
+  const { directory: home, pgdata } = original;
+  const node = { pgdata, bindir, major, configFile: join(pgdata, "postgresql.conf") };
+  const upgrade = { root: home };
+  const target = { pgdata: join(home, "upgraded"), bindir, major, superuser: "postgres" };
+
+  const paths = {
+    async "a cloned machine"() {
+      const copy = { pgdata: join(home, "clone"), configFile: join(home, "clone/postgresql.conf") };
+      cpSync(pgdata, copy.pgdata, { recursive: true });
+      await detachDatabase({ ...copy, settings: new Map(), advertiseDsn: original.dsn }, bindir);
+      assert.equal(readFileSync(join(copy.pgdata, "postmaster.opts"), "utf8"), original.read("postmaster.opts"));
+    },
+    "crash recovery before a rewind": () => runSingleUserRecovery(node),
+    async "a backup's verification"() {
+      const server = { ...node, systemIdentifier: readControlFile(pgdata).systemIdentifier };
+      const request = { directory: home, signal: t.signal, onPercent: () => undefined };
+      await verifyBackup(original.repository, { server, stateDir: home } as unknown as BackupNode, request);
+    },
+    async "restore --into"() {
+      const into = join(home, "into");
+      await runRestoreInto({ into, repo: original.location, bindir }, fakeTerminal());
+      await runTool("pg_ctl", ["-D", join(into, "data"), "-w", "stop"]);
+    },
+    async "an upgrade's trial start"() {
+      const origin = { superuser: "postgres", encoding: "UTF8", collate: "C.UTF-8", ctype: "C.UTF-8" };
+      await createCluster(upgrade, target, node, origin);
+      await tryStart(upgrade, target, node, true);
+    },
+    async pg_upgrade() {
+      await runPgUpgrade(upgrade, { old: node, target, superuser: "postgres", logFile: join(home, "upgrade.log") });
+      await runStatements(upgrade, target, "postgres", ["ALTER SUBSCRIPTION s ENABLE"]);
+      await tryStart(upgrade, target, node, true);
+    },
+  };
+  for (const [name, run] of Object.entries(paths)) {
+    await run();
+    assert.deepEqual(original.acts(), [], name);
+  }
 });

@@ -13,17 +13,18 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
 import { plainLoginOptions, withConnection } from "../../../postgres/client/connection.js";
 import { withParameters } from "../../../postgres/client/conninfo.js";
+import { namesLibrary } from "../../../postgres/config/settings.js";
+import { parseList } from "../../../postgres/config/start-settings.js";
 import { changeSettings } from "../../../postgres/formats/config-file.js";
 import { dataMajor } from "../../../postgres/formats/versions.js";
 import { descendantsOf, processTable, sum, totalBytesOf } from "../../../postgres/os/process-activity.js";
 import { StallGuard, stallLimitOf, stallVariable } from "../../../postgres/os/stall-guard.js";
+import { isolation, noWorkers, readableLog, type Settings } from "../../../postgres/server/isolation.js";
 import { runTool } from "../../../postgres/server/tools.js";
 import { errorCode } from "../../../storage/errors.js";
 import { BackupError } from "../state/errors.js";
 import type { RunOptions } from "./pgbackrest.js";
 import { cleanEnvironment } from "./pgbackrest.js";
-
-export type Settings = Readonly<Record<string, string>>;
 
 export interface ServerOptions extends RunOptions {
   readonly directory: string;
@@ -34,14 +35,6 @@ export interface ServerOptions extends RunOptions {
   readonly settings: Settings;
   readonly onLine?: (line: string) => void;
 }
-
-/** Nothing in the copy acts by itself. */
-export const isolation: Settings = {
-  listen_addresses: "",
-  archive_mode: "off",
-  autovacuum: "off",
-  max_logical_replication_workers: "0",
-};
 
 const recordedNames: Readonly<Record<string, string>> = {
   max_prepared_xacts: "max_prepared_transactions",
@@ -79,14 +72,16 @@ export class PrivateServer {
   constructor(options: ServerOptions) {
     const { directory, bindir, signal, lockFd } = options;
     this.#options = options;
+    const hasOtherLibraries = !parseList(options.settings.shared_preload_libraries ?? "").every(namesLibrary);
     const settings = {
       ...isolation,
+      ...readableLog,
       data_directory: directory,
       unix_socket_directories: `"${this.#home}"`,
       port: "5432",
-      lc_messages: "C",
       log_line_prefix: "",
       ...options.settings,
+      ...(hasOtherLibraries && noWorkers),
     };
     writeFileSync(join(this.#home, "postgresql.conf"), changeSettings("", settings));
     writeFileSync(join(this.#home, "pg_hba.conf"), "local all all trust\n");

@@ -11,6 +11,7 @@ import { oneRow, withConnection } from "../../../postgres/client/connection.js";
 import { withOwnLibrary } from "../../../postgres/config/settings.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
 import { segmentOf } from "../../../postgres/formats/wal-chain.js";
+import type { Settings } from "../../../postgres/server/isolation.js";
 import type { Bytes } from "../../../postgres/server/tools.js";
 import type { Repository } from "../process/config-file.js";
 import { BackupError } from "../state/errors.js";
@@ -30,7 +31,7 @@ import {
   workDirectory,
 } from "./fetch-script.js";
 import { type RunOptions, withoutSecrets } from "./pgbackrest.js";
-import { PrivateServer, recordedSettings, type Settings } from "./private-server.js";
+import { PrivateServer, recordedSettings } from "./private-server.js";
 import { dumpRecords, redirectTablespaces } from "./wal-records.js";
 
 export interface ReplayOptions extends RunOptions {

@@ -105,8 +105,7 @@ async function checkCopy(copy: Copy): Promise<string[]> {
     checks.push(tool);
   };
   if (readControlFile(directory).dataChecksums) await check("pg_checksums", ["--check", "-D", directory]);
-  // Without worker processes, no job scheduler can start.
-  const own = { shared_preload_libraries: libraries, max_worker_processes: "0", fsync: "off" };
+  const own = { shared_preload_libraries: libraries, fsync: "off" };
   const settings = { ...(await recordedSettings(directory, bindir)), ...own, allow_in_place_tablespaces: "on" };
   const server = new PrivateServer({ ...copy, settings });
   try {

@@ -17,6 +17,7 @@ import { useLibpqOf } from "../../../postgres/client/libpq.js";
 import { lastConfigFile } from "../../../postgres/config/settings.js";
 import { changeSettings } from "../../../postgres/formats/config-file.js";
 import { findBinaries } from "../../../postgres/generation/binaries.js";
+import { isolation } from "../../../postgres/server/isolation.js";
 import { runTool } from "../../../postgres/server/tools.js";
 import { archiveNow } from "../../backups/cli/archive-present.js";
 import { type RepositoryFlags, readSettings } from "../../backups/cli/settings.js";
@@ -25,7 +26,7 @@ import { describePlan, type RestorePlan } from "../../backups/state/plan.js";
 import { describeTarget, parseWish, type Wish } from "../../backups/state/target.js";
 import { withRepository } from "../../backups/tasks/archive-files.js";
 import { librariesIn, makeCopy } from "../../backups/tasks/copy.js";
-import { isolation, recordedSettings } from "../../backups/tasks/private-server.js";
+import { recordedSettings } from "../../backups/tasks/private-server.js";
 import { requireRoom } from "../../backups/tasks/restore.js";
 import { completePlan, planRoughly, requireBinaries } from "./plan.js";
 

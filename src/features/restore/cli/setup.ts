@@ -193,7 +193,9 @@ async function configure({ bindir, port }: Plan, directory: string): Promise<voi
     max_replication_slots: _,
     max_active_replication_origins: __,
     ...limits
-  } = await recordedSettings(directory, bindir);
+  }: Record<string, string> = await recordedSettings(directory, bindir);
+  // A replay with the user's libraries records no workers, but the agent is one.
+  if (limits.max_worker_processes === "0") delete limits.max_worker_processes;
   const defaults = { "postgresql.conf": changeSettings("", limits), "pg_hba.conf": initialHba, "pg_ident.conf": "" };
   for (const [name, text] of Object.entries(defaults)) {
     if (!existsSync(join(directory, name))) replaceFileDurably(join(directory, name), text);

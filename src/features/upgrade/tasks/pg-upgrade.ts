@@ -3,10 +3,11 @@ import { existsSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { basename, join, resolve } from "node:path";
+import { allWalKept, assignments, withSocketDirectory } from "../../../postgres/server/isolation.js";
 import { ToolError } from "../../../postgres/server/tools.js";
 import { maxLargeFileBytes, readBytes } from "../../../storage/limited-read.js";
 import { UpgradeError } from "./errors.js";
-import { type Cluster, quietSettings, restoreSettings, serverOptions, withSocketDirectory } from "./scratch-cluster.js";
+import { type Cluster, quietSettings, restoreSettings, serverOptions } from "./scratch-cluster.js";
 import type { NodeFiles } from "./types.js";
 import { runUpgradeTool, sessionEnvironment, type ToolContext } from "./workers.js";
 
@@ -24,13 +25,7 @@ export function isolatedSettings({ pgdata, configFile }: NodeFiles): string[] {
     ...quietSettings,
     `config_file=${configFile}`,
     `data_directory=${pgdata}`,
-    "wal_keep_size=1000000",
-    "archive_mode=off",
-    "synchronous_standby_names=",
-    "ssl=off",
-    "logging_collector=off",
-    "log_destination=stderr",
-    "lc_messages=C",
+    ...assignments(allWalKept),
     "shared_buffers=128MB",
     "huge_pages=off",
   ];

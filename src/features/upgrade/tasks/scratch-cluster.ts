@@ -1,13 +1,19 @@
 /** Creates and runs clusters that only this user can reach: the upgrade's target, and the copies for checks. */
 import { statSync } from "node:fs";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { describeError } from "../../../control/errors.js";
 import { oneRow } from "../../../postgres/client/connection.js";
 import { readStartSettings } from "../../../postgres/config/start-settings.js";
 import { changeSettings } from "../../../postgres/formats/config-file.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
+import {
+  assignments,
+  isolation,
+  noWorkers,
+  readableLog,
+  withSocketDirectory,
+} from "../../../postgres/server/isolation.js";
 import { ToolError } from "../../../postgres/server/tools.js";
 import { readText } from "../../../storage/limited-read.js";
 import { UpgradeError } from "./errors.js";
@@ -89,8 +95,7 @@ export async function createCluster(
   await writeFile(file, changeSettings(await readText(file), settings));
 }
 
-/** Background workers would act on the outside world, or change data that the standbys do not have. */
-export const quietSettings = ["max_worker_processes=0", "max_slot_wal_keep_size=-1"];
+export const quietSettings = assignments({ ...isolation, ...noWorkers, ...readableLog });
 /** The schema of pg_replica has a reserved name. */
 export const restoreSettings = [...quietSettings, "allow_system_table_mods=on"];
 
@@ -103,12 +108,6 @@ export function serverOptions(settings: readonly string[]): string {
   const unsafe = settings.find((setting) => !isShellSafe(setting));
   if (unsafe !== undefined) throw new Error(`pg_upgrade cannot pass on the setting ${unsafe}`);
   return settings.map((setting) => `-c '${setting}'`).join(" ");
-}
-
-/** A socket's path must be short. The directory's mode keeps others out, so the servers can trust every connection. */
-export async function withSocketDirectory<T>(use: (directory: string) => Promise<T>): Promise<T> {
-  const directory = await mkdtemp(join(tmpdir(), "pg_replica-"));
-  return use(directory).finally(() => rm(directory, { recursive: true, force: true }));
 }
 
 /**

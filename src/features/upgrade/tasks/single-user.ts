@@ -1,6 +1,7 @@
 /** Runs SQL on a stopped cluster. Single-user mode fires no event trigger, and ignores the settings of roles and databases. */
 import { join } from "node:path";
 import pg from "pg";
+import { assignments, isolation } from "../../../postgres/server/isolation.js";
 import { maxLargeFileBytes, readBytes } from "../../../storage/limited-read.js";
 import type { Cluster } from "./scratch-cluster.js";
 import { runUpgradeTool, sessionSettings, type ToolContext } from "./workers.js";
@@ -13,7 +14,13 @@ export async function runStatements(
   statements: readonly string[],
   settings: readonly string[] = [],
 ): Promise<void> {
-  const all = [...settings, ...sessionSettings, "exit_on_error=on", "search_path=pg_catalog"];
+  const all = [
+    ...assignments(isolation),
+    ...settings,
+    ...sessionSettings,
+    "exit_on_error=on",
+    "search_path=pg_catalog",
+  ];
   const args = ["--single", "-j", "-D", pgdata, ...all.flatMap((setting) => ["-c", setting]), "--", database];
   await runUpgradeTool(context, bindir, "postgres", args, {
     input: statements.map((statement) => `${statement};\n\n`).join(""),
