@@ -31,7 +31,7 @@ import { workDirectory } from "../../../src/features/backups/tasks/fetch-script.
 import type { BackupNode } from "../../../src/features/backups/tasks/node.js";
 import { pgbackrest } from "../../../src/features/backups/tasks/pgbackrest.js";
 import { planRestore } from "../../../src/features/backups/tasks/plan-restore.js";
-import { type RecoveredCopy, recoverCopy } from "../../../src/features/backups/tasks/recovery.js";
+import { type RestoredCopy, recoverCopy } from "../../../src/features/backups/tasks/recovery.js";
 import { restoreFiles } from "../../../src/features/backups/tasks/restore.js";
 import { verifyBackup } from "../../../src/features/backups/tasks/verify.js";
 import { runRestoreInto } from "../../../src/features/restore/cli/into.js";
@@ -82,14 +82,14 @@ function damage(path: string, offset: number): void {
   closeSync(file);
 }
 
-const warningsOf = async (copy: RecoveredCopy) => copy.reached.warnings.join("\n");
+const warningsOf = async (copy: RestoredCopy) => copy.reached.warnings.join("\n");
 
 const plan = (target = "", timeline?: number, backup?: string) =>
   planRestore(repository, parseTarget(target), { timeline, backup, bindir, pgdata: server.pgdata });
 
 async function restore<T>(
   target = "",
-  use: (copy: RecoveredCopy) => Promise<T>,
+  use: (copy: RestoredCopy) => Promise<T>,
   timeline?: number,
   backup?: string,
   aboveTimeline = 0,
@@ -101,7 +101,7 @@ async function restore<T>(
   return use(copy).finally(() => copy.stop());
 }
 
-async function rowsOf(copy: RecoveredCopy): Promise<number[]> {
+async function rowsOf(copy: RestoredCopy): Promise<number[]> {
   return (await copy.query<{ id: number }>("SELECT id FROM public.rows ORDER BY 1", [], "postgres")).map(
     ({ id }) => id,
   );
@@ -269,7 +269,7 @@ test("a time just before DROP DATABASE is refused, with a position that keeps th
   const refusal = await restore(marks["time 5"], rowsOf).catch((error) => `${error.message} ${error.hint}`);
   const [, position] = /"shop" would be lost .* --to (\S+) --timeline 4\./.exec(String(refusal)) ?? [];
   assert.ok(position, String(refusal));
-  const read = async (copy: RecoveredCopy) => [await rowsOf(copy), await copy.query("SELECT 1 AS id", [], "shop")];
+  const read = async (copy: RestoredCopy) => [await rowsOf(copy), await copy.query("SELECT 1 AS id", [], "shop")];
   assert.deepEqual(await restore(position, read, 4), [[1, 4, 5], [{ id: 1 }]]);
 });
 
@@ -348,7 +348,7 @@ test("a backup that a transaction with many subtransactions spans is restored to
   await server.query("CREATE TABLE during ()");
   const time = String(await server.value("SELECT clock_timestamp()::text"));
   await archiveNow(server.dsn);
-  const read = async (copy: RecoveredCopy) => [await rowsOf(copy), await warningsOf(copy), copy.fork.timeline];
+  const read = async (copy: RestoredCopy) => [await rowsOf(copy), await warningsOf(copy), copy.fork.timeline];
   const expected = [[1, 4, 5, 6], "", 8];
   assert.deepEqual(await restore("latest", read, undefined, undefined, 7), expected);
   await batch.query("COMMIT");

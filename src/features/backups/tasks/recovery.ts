@@ -51,7 +51,7 @@ export async function recoverCopy(
   repository: Repository,
   plan: RestorePlan,
   options: RecoveryOptions,
-): Promise<RecoveredCopy> {
+): Promise<RestoredCopy> {
   const { directory, willArchive, aboveTimeline = 0 } = options;
   // A promotion takes the first number without a history file. It does not read these files, and `fetchHistories` fills them.
   const highest = willArchive ? Math.max(aboveTimeline, plan.newestTimeline) : 0;
@@ -67,7 +67,7 @@ export async function recoverCopy(
     const timeline = newestTimeline(readdirSync(join(directory, "pg_wal")));
     if (willArchive) await fetchHistories(repository, plan, timeline, options);
     const fork = { timeline, forkLsn: readForkLsn(directory, timeline, null) };
-    return new RecoveredCopy({ options, server, redirected: replay.redirected }, reached, fork);
+    return new RestoredCopy({ options, server, redirected: replay.redirected }, reached, fork);
   } catch (error) {
     await server.stop("immediate");
     throw error;
@@ -107,7 +107,7 @@ interface Parts {
 }
 
 /** Its server has ended recovery, and accepts writes. */
-export class RecoveredCopy {
+export class RestoredCopy {
   readonly #parts: Parts;
 
   constructor(

@@ -12,11 +12,11 @@ import { BackupError } from "../state/errors.js";
 import type { JobResult } from "../state/record.js";
 import { objectsIn } from "./backup-set.js";
 import { recordDamage } from "./catalog.js";
-import { librariesIn, makeCopy } from "./copy.js";
 import { type BackupNode, clusterIdOf } from "./node.js";
 import { planRestore } from "./plan-restore.js";
 import { PrivateServer, recordedSettings } from "./private-server.js";
 import { endServersIn, requireRoom } from "./restore.js";
+import { librariesIn, makeRestoredCopy } from "./restored-copy.js";
 
 interface Request {
   /** Where the scratch directory goes. */
@@ -46,7 +46,7 @@ export async function verifyBackup(
   try {
     requireRoom(scratch, plan, "Choose another place with --directory or backup.scratch_directory.");
     const libraries = await librariesIn(pgdata, server.configFile);
-    const { lsn } = await makeCopy(repository, plan, {
+    const { lsn } = await makeRestoredCopy(repository, plan, {
       directory,
       bindir,
       signal,

@@ -25,9 +25,9 @@ import { nodeRepository, type Repository } from "../../backups/process/config-fi
 import { describePlan, type RestorePlan } from "../../backups/state/plan.js";
 import { describeTarget, parseWish, type Wish } from "../../backups/state/target.js";
 import { withRepository } from "../../backups/tasks/archive-files.js";
-import { librariesIn, makeCopy } from "../../backups/tasks/copy.js";
 import { recordedSettings } from "../../backups/tasks/private-server.js";
 import { requireRoom } from "../../backups/tasks/restore.js";
+import { librariesIn, makeRestoredCopy } from "../../backups/tasks/restored-copy.js";
 import { completePlan, planRoughly, requireBinaries } from "./plan.js";
 
 export interface IntoFlags extends ChangeFlags, RepositoryFlags {
@@ -123,7 +123,7 @@ async function restoreInto(repository: Repository, request: Request, terminal: T
   const plan = await completePlan(repository, wish, rough, places);
   const libraries = pgdata === null ? undefined : await librariesIn(pgdata, lastConfigFile(pgdata));
   const bar = new ProgressBar(terminal);
-  const { lsn, lastCommitAt, warnings } = await makeCopy(repository, plan, {
+  const { lsn, lastCommitAt, warnings } = await makeRestoredCopy(repository, plan, {
     ...places,
     libraries,
     willArchive: false,

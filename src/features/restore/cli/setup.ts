@@ -27,11 +27,11 @@ import { archiveCommand, isOwnCommand, restoreCommand } from "../../backups/stat
 import { describeTarget, parseWish, type Wish } from "../../backups/state/target.js";
 import { withRepository } from "../../backups/tasks/archive-files.js";
 import { readContents } from "../../backups/tasks/contents.js";
-import { makeCopy } from "../../backups/tasks/copy.js";
 import { requireSupported } from "../../backups/tasks/pgbackrest.js";
 import { recordedSettings } from "../../backups/tasks/private-server.js";
-import type { RecoveredCopy } from "../../backups/tasks/recovery.js";
+import type { RestoredCopy } from "../../backups/tasks/recovery.js";
 import { requireRoom } from "../../backups/tasks/restore.js";
+import { makeRestoredCopy } from "../../backups/tasks/restored-copy.js";
 import { completePlan, planRoughly, requireBinaries } from "./plan.js";
 
 declare module "../../../cli/setup/flags.js" {
@@ -129,7 +129,7 @@ export function restoreDatabase(
     const { catalog } = all.branches.at(-1)?.rival === undefined ? all : await readContents(repository, { clusterId });
     const document = newDocument(catalog?.document ?? {}, request, chosen.major, terminal);
     const bar = new ProgressBar(terminal);
-    const { lastCommitAt, warnings } = await makeCopy(repository, chosen, {
+    const { lastCommitAt, warnings } = await makeRestoredCopy(repository, chosen, {
       ...places,
       willArchive: request.continuesBackups,
       onProgress: (step, progress) => bar.update(step, progress),
@@ -151,7 +151,7 @@ export function restoreDatabase(
 }
 
 /** The old cluster's marker would outrank the new cluster's tokens. Dropping the extension would lose what depends on it. */
-async function forgetOldCluster(copy: RecoveredCopy): Promise<void> {
+async function forgetOldCluster(copy: RestoredCopy): Promise<void> {
   for (const { name } of await copy.query<{ name: string }>(
     "SELECT datname AS name FROM pg_database WHERE datallowconn AND datconnlimit <> -2",
   )) {

@@ -8,7 +8,7 @@ import { withConnection } from "../../../postgres/client/connection.js";
 import { databaseOf, findPassword, withParameters } from "../../../postgres/client/conninfo.js";
 import { replicationRoleSql } from "../../../postgres/client/replication-role.js";
 import { scramVerifier } from "../../../postgres/client/scram.js";
-import type { RecoveredCopy } from "../../backups/tasks/recovery.js";
+import type { RestoredCopy } from "../../backups/tasks/recovery.js";
 import { PoolerRoles } from "../../proxy/process/roles.js";
 import type { OwnRole } from "./types.js";
 
@@ -29,7 +29,7 @@ const unmarkSql = `DO $$ BEGIN
 END $$`;
 
 /** Call after the promotion. Returns warnings. */
-export async function fitToCluster(copy: RecoveredCopy, fitting: Fitting): Promise<string[]> {
+export async function fitToCluster(copy: RestoredCopy, fitting: Fitting): Promise<string[]> {
   const { dsn, major } = fitting;
   const has = async (sql: string, name: string) => (await copy.query(sql, [name])).length > 0;
   const hasDatabase = await has("SELECT FROM pg_database WHERE datname = $1 AND datallowconn", databaseOf(dsn));

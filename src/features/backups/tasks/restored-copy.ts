@@ -6,20 +6,24 @@ import { type Bytes, syncDataDirectory } from "../../../postgres/server/tools.js
 import type { Repository } from "../process/config-file.js";
 import type { RestorePlan } from "../state/plan.js";
 import { restoreOutsideFiles } from "./outside-files.js";
-import { type RecoveredCopy, type RecoveryOptions, recoverCopy } from "./recovery.js";
+import { type RecoveryOptions, type RestoredCopy, recoverCopy } from "./recovery.js";
 import type { Reached } from "./replay.js";
 import { restoreFiles } from "./restore.js";
 
-export interface CopyOptions extends Omit<RecoveryOptions, "onProgress"> {
+export interface RestoredCopyOptions extends Omit<RecoveryOptions, "onProgress"> {
   readonly onProgress?: (step: "restore" | "replay", progress: Bytes) => void;
   /** True if the copy need not survive a power failure. */
   readonly isDisposable?: boolean;
   /** Runs when the copy accepts writes. */
-  readonly change?: (copy: RecoveredCopy) => Promise<void>;
+  readonly change?: (copy: RestoredCopy) => Promise<void>;
 }
 
 /** Restores, recovers and promotes. Leaves a data directory that was shut down cleanly. @throws BackupError */
-export async function makeCopy(repository: Repository, plan: RestorePlan, options: CopyOptions): Promise<Reached> {
+export async function makeRestoredCopy(
+  repository: Repository,
+  plan: RestorePlan,
+  options: RestoredCopyOptions,
+): Promise<Reached> {
   const { directory, bindir, onProgress, change } = options;
   await restoreFiles(repository, plan, { ...options, onProgress: (progress) => onProgress?.("restore", progress) });
   await restoreOutsideFiles(repository, plan, directory, { signal: options.signal });
