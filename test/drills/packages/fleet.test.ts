@@ -171,6 +171,7 @@ describe("a fleet of application hosts", withLocalPackage, () => {
     await boot("web1", fleetImage);
     await waitForRequests("web1");
     await waitForDoctor();
+    assert.doesNotMatch(await on("web1").run(`journalctl -b -u ${controller}`), /reloaded HAProxy/);
   });
 
   it("after a switchover, a new host reaches the primary, although its image knows the former one", async () => {

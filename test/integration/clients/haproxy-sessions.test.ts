@@ -61,7 +61,6 @@ async function startProxy(context: TestContext, admit: readonly string[] = []) {
   const admitted = [{ network: "127.0.0.0/8", kind: "admitted" }] as const;
   /** Knows only the nodes that it names. */
   const goal = (primary: string, ...read: string[]): HaproxyGoal => ({
-    settings,
     held: [],
     routing: {
       servers: servers.filter(({ name }) => [primary, ...read].includes(name)),
@@ -79,7 +78,19 @@ async function startProxy(context: TestContext, admit: readonly string[] = []) {
       () => reloads > before,
     );
   };
-  return { ...settings, listening, haproxy, goal, install, restart, convergeUntil, reloadWith, reloads: () => reloads };
+  return {
+    ...settings,
+    settings,
+    directory,
+    listening,
+    haproxy,
+    goal,
+    install,
+    restart,
+    convergeUntil,
+    reloadWith,
+    reloads: () => reloads,
+  };
 }
 
 /** `server` is the name of the first server that answers. */
@@ -183,6 +194,18 @@ test("sessions from before a reload keep their servers, and leave a replaced pri
     () => ({ ...goal(next, standby), stale: [standby] }),
     () => reader.socket.destroyed,
   );
+});
+
+test("a pass that began before proxy setup changed a port does not bring the former port back", async (context) => {
+  const { haproxy, goal, settings, directory, restart } = await startProxy(context);
+  const [primaryPort = 0] = await freePorts(1);
+  const pass = haproxy.converge({ ...goal("a", "c"), held: ["primary"] });
+  writeProxySettings(directory, { ...settings, primaryPort });
+  await pass;
+  await restart();
+  const { server } = await open(primaryPort);
+  await haproxy.converge(goal("a", "c"));
+  assert.equal(await server, "a");
 });
 
 test("a server counts as lost after more than 10 s without a connection, and until the next one", async () => {

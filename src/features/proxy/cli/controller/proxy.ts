@@ -106,12 +106,6 @@ export class ProxyController {
   converge(): Promise<void> {
     this.#next ??= this.#passes.run(async () => {
       this.#next = null;
-      try {
-        // A pass saves HAProxy's file, which must not undo a `proxy setup` that is about to restart HAProxy.
-        this.#settings = readProxySettings(this.#options.directory) ?? this.#settings;
-      } catch {
-        // `readFiles` reports an invalid file.
-      }
       const goal = this.#settings && this.#goal(this.#settings);
       if (goal === null) return;
       const failure = await this.#haproxy.converge(goal).then(() => null, describeError);
@@ -141,7 +135,7 @@ export class ProxyController {
 
   #goal(settings: ProxySettings): HaproxyGoal | null {
     const { table, nodes, isRevoked } = this.#options;
-    if (isRevoked()) return { settings, held: [], routing: closedRouting };
+    if (isRevoked()) return { held: [], routing: closedRouting };
     const now = performance.now();
     this.#routes.follow(table.best(now));
     const lost = this.#routes.servers.flatMap((server) => {

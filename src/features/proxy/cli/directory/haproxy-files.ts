@@ -6,7 +6,6 @@
 
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
-import { hostname } from "node:os";
 import { join } from "node:path";
 import { tcpTimeouts } from "../../../../cli/routing/timeouts.js";
 import { bracketed } from "../../../../control/api/view.js";
@@ -75,9 +74,8 @@ export function writeProxySettings(directory: string, settings: ProxySettings): 
     const lines = [awaitingRules, ...networks.map((network) => `${network} admitted`), ""];
     for (const listener of listeners) replaceFileDurably(clients(listener), lines.join("\n"));
   }
-  // A running controller writes HAProxy's file too, from the settings that it finds.
   replaceFileDurably(proxySettingsFile(directory), JSON.stringify(settings));
-  saveConfig(directory, settings);
+  saveConfig(directory);
 }
 
 export function awaitsRules(directory: string, listener: Listener): boolean {
@@ -91,10 +89,16 @@ export function saveVerdicts(directory: string, verdicts: Routing["verdicts"]): 
   }
 }
 
-/** Returns the file's revision, which HAProxy shows as its description. */
-export function saveConfig(directory: string, settings: ProxySettings): string {
+/** Brings haproxy.cfg in line with proxy.json. Returns its revision, which HAProxy shows as its description, or null without proxy.json. */
+export function saveConfig(directory: string): string | null {
+  const { config } = haproxyPaths(directory);
+  // `proxy setup` writes the two files in the other order, so a controller never finds the new file with the former settings.
+  const saved = readFileIfThere(config);
+  const settings = readProxySettings(directory);
+  if (settings === null) return null;
   const revision = digest(configText(directory, settings, "")).toString("hex", 0, 8);
-  writeIfChanged(haproxyPaths(directory).config, configText(directory, settings, revision));
+  const text = configText(directory, settings, revision);
+  if (text !== saved) writeIfChanged(config, text);
   return revision;
 }
 
@@ -155,7 +159,8 @@ ${section(
   "balance source",
   "hash-type consistent",
   "# Local clients have the same address on every host, and would all choose the same standby.",
-  `tcp-request session set-src ipv4(127.${digest(hostname()).subarray(0, 3).join(".")}) if { src 127.0.0.0/8 ::1 }`,
+  "# They get an address in 127.0.0.0/8 that follows from the host's name.",
+  `tcp-request session set-src hostname,sha2,bytes(0,3),hex,hex2i,add(${127 << 24}) if { src 127.0.0.0/8 ::1 }`,
 )}
 
 # This never answers the TLS handshake, so the attempt times out, and the session tries again until there is a target.

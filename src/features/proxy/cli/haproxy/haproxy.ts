@@ -9,13 +9,11 @@ import {
   saveConfig,
   saveVerdicts,
 } from "../directory/haproxy-files.js";
-import type { ProxySettings } from "../directory/settings.js";
 import { tryConnect } from "../nodes/lost-servers.js";
 import { runsReplacedProgram } from "../processes/replaced.js";
 import { HaproxyConsole } from "./console.js";
 
 export interface HaproxyGoal {
-  readonly settings: ProxySettings;
   /** The listeners whose new sessions must wait. */
   readonly held: readonly Listener[];
   readonly routing: Routing;
@@ -61,7 +59,7 @@ export class Haproxy {
 
   async #pass(goal: HaproxyGoal, wanted: string): Promise<void> {
     let worker: Awaited<ReturnType<HaproxyConsole["worker"]>>;
-    let revision: string;
+    let revision: string | null;
     try {
       worker = await this.#console.worker();
       if (worker.pid !== this.#applied.pid || wanted !== this.#applied.goal) await this.#apply(goal, worker.pid);
@@ -70,9 +68,10 @@ export class Haproxy {
     } finally {
       // This comes last, so that a full or slow disk does not keep clients from a new primary.
       saveVerdicts(this.#directory, goal.routing.verdicts);
-      revision = saveConfig(this.#directory, goal.settings);
+      revision = saveConfig(this.#directory);
     }
-    if (worker.revision !== revision) await this.#reload(goal, worker.pid, "its configuration has changed");
+    if (revision !== null && worker.revision !== revision)
+      await this.#reload(goal, worker.pid, "its configuration has changed");
     else if (runsReplacedProgram(worker.pid))
       await this.#reload(goal, worker.pid, "its program or one of its libraries was replaced");
   }

@@ -109,7 +109,7 @@ export class ProxyRoutes {
         read: this.#decide("read", readers, settings),
       },
     };
-    return { settings, held, routing };
+    return { held, routing };
   }
 
   /** Each node reports what its own rules do to the clients from other hosts. */

@@ -18,6 +18,8 @@ export interface ProxyService {
   readonly command: readonly string[];
   /** The text of its systemd unit. */
   readonly unit: string;
+  /** Without systemd, it logs here instead of to the common file. */
+  readonly logFile?: string;
 }
 
 const commonLogFile = "/var/log/pg_replica-proxy.log";
@@ -95,13 +97,17 @@ export function proxyServices(
         },
       }),
     },
-    haproxy: proxy(
-      `pg_replica-haproxy-${port}`,
-      "HAProxy for pg_replica's primary and read addresses",
-      [findProgram("haproxy"), ...haproxyArguments(directory)],
-      // The controller reloads HAProxy whenever that changes anything, and waits until it strands no session.
-      { ExecReload: "/bin/true", KillMode: "mixed", SuccessExitStatus: 143 },
-    ),
+    haproxy: {
+      ...proxy(
+        `pg_replica-haproxy-${port}`,
+        "HAProxy for pg_replica's primary and read addresses",
+        [findProgram("haproxy"), ...haproxyArguments(directory)],
+        // The controller reloads HAProxy whenever that changes anything, and waits until it strands no session.
+        { ExecReload: "/bin/true", KillMode: "mixed", SuccessExitStatus: 143 },
+      ),
+      // HAProxy clears O_APPEND, so it would overwrite the others' lines in the common file.
+      logFile: `/var/log/pg_replica-haproxy-${port}.log`,
+    },
     pgbouncer: proxy(name, `PgBouncer for pg_replica on port ${port}`, [findProgram("pgbouncer"), paths.config], {
       ExecStartPre: [
         checkMachine,
@@ -165,10 +171,8 @@ export async function removeProxyServices(directory: string, port: number): Prom
   runSystemCommand("systemctl", "daemon-reload");
 }
 
-function runnerOf({ name, command }: ProxyService): Runner {
+function runnerOf({ name, command, logFile = commonLogFile }: ProxyService): Runner {
   if (hasSystemd()) return unitRunner(name);
-  // HAProxy clears O_APPEND, so it would overwrite the others' lines in the common file.
-  const logFile = name.includes("haproxy") ? `/var/log/${name}.log` : commonLogFile;
   return processRunner({ command, pidFile: `/run/${name}.pid`, logFile, startsAsRoot: false, stopTimeoutMs });
 }
 
