@@ -65,28 +65,34 @@ async function listen(t: TestContext, listener: RequestListener): Promise<string
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-test("a controller falls back to short polls if the signs of life are dropped, until another failure", async (t) => {
-  const asked: boolean[] = [];
-  let isDown = false;
-  // This is how an agent with many poolers looks through an intermediary that drops "102 Processing".
+/** Returns a function that polls until the controller asks to wait again, and counts the short polls. An open poll falls silent. */
+async function silentAgent(t: TestContext, passesSigns: boolean): Promise<() => Promise<number>> {
   const poll = routePoller(
     await listen(t, async (request, response) => {
-      const { revision, canWait } = (await json(request)) as { revision: string; canWait: boolean };
-      asked.push(canWait);
-      if (isDown) request.socket.destroy();
-      else if (!canWait || revision !== route.revision) response.end(JSON.stringify(route));
+      const { canWait } = (await json(request)) as { canWait: boolean };
+      if (!canWait) response.end(JSON.stringify(route));
+      else if (passesSigns) response.writeProcessing();
     }),
   );
-  const next = (revision: string) =>
-    poll({ key: "key" } as ControllerSettings, { name: "p", revision, state: "serving" }, () => {});
-  await next("");
-  await assert.rejects(next("1"), /the agent does not answer/);
-  for (const revision of ["", "1", "1"]) assert.deepEqual(await next(revision), route);
-  isDown = true;
-  await assert.rejects(next("1"));
-  isDown = false;
-  await next("");
-  assert.deepEqual(asked, [true, true, false, false, false, false, true]);
+  const next = () =>
+    poll({ key: "key" } as ControllerSettings, { name: "p", revision: "1", state: "serving" }, () => {});
+  return async () => {
+    let count = 0;
+    await assert.rejects(async () => {
+      for (; count < 1000; count++) await next();
+    }, /the agent does not answer/);
+    return count;
+  };
+}
+
+test("short polls end soon after a stall, and last ever longer behind an intermediary that drops signs of life", async (t) => {
+  const shortPolls = async (passesSigns: boolean) => {
+    const count = await silentAgent(t, passesSigns);
+    return [await count(), await count(), await count()];
+  };
+  const [afterStalls, behindIntermediary] = await Promise.all([shortPolls(true), shortPolls(false)]);
+  assert.deepEqual(afterStalls, [0, 10, 10]);
+  assert.deepEqual(behindIntermediary, [0, 10, 100]);
 });
 
 test("only an agent that rejects the key or speaks another protocol counts as a refusal", async (t) => {

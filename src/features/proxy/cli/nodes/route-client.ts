@@ -54,6 +54,9 @@ const routeSchema = v.object({
   ),
 });
 
+/** The number of short polls after a silence, and the factor by which each further silence raises it. */
+const shortPollsFactor = 10;
+
 const revocationSchema = v.object({ error: v.literal("revoked-key") });
 
 class UnknownKeyError extends Error {}
@@ -113,20 +116,23 @@ export async function pollRoute(
 }
 
 /**
- * Returns a `pollRoute` for one agent's successive polls. An intermediary such as Envoy drops "102 Processing", so if a working
- * agent falls silent, the next polls ask for prompt answers. A further failure shows that the silence had another cause.
+ * Returns a `pollRoute` for one agent's successive polls. An intermediary such as Envoy drops "102 Processing", so after a silence
+ * some polls ask for prompt answers. Those cost the agent far more, so their number grows only if no such status gets through.
  */
 export function routePoller(agent: string) {
-  let staysOpen = true;
-  let hasAnswered = false;
+  let shortPollsLeft = 0;
+  let silences = 0;
   return async (settings: ControllerSettings, report: PoolerReport, onUnchanged: () => void): Promise<Route> => {
+    const noteUnchanged = () => {
+      silences = 0;
+      onUnchanged();
+    };
     try {
-      const route = await pollRoute(agent, settings, report, staysOpen ? onUnchanged : undefined);
-      hasAnswered = true;
+      const route = await pollRoute(agent, settings, report, shortPollsLeft > 0 ? undefined : noteUnchanged);
+      if (shortPollsLeft > 0) shortPollsLeft--;
       return route;
     } catch (error) {
-      staysOpen = !(staysOpen && hasAnswered && error instanceof SilenceError);
-      hasAnswered = false;
+      if (shortPollsLeft === 0 && error instanceof SilenceError) shortPollsLeft = shortPollsFactor ** ++silences;
       throw error;
     }
   };
