@@ -94,11 +94,10 @@ export class TestPooler {
   }
 
   /** Starts whatever is not running, and waits until the primary knows the pooler and clients reach the primary. */
-  async ensureRunning({ restarts = false } = {}): Promise<void> {
+  async ensureRunning(): Promise<void> {
     for (const part of ["pgbouncer", "controller"] as const) if (!this.#running.has(part)) this.launch(part);
     if (this.primaryPort !== 0 && !this.#running.has("haproxy")) this.launch("haproxy");
     const isReady = async () => {
-      if (restarts && !this.#running.has("pgbouncer")) this.launch("pgbouncer");
       const primary = await this.cluster.primary();
       const view = await primary?.view();
       const names = this.primaryPort === 0 ? view?.poolers : view?.proxies?.map(({ name }) => name);

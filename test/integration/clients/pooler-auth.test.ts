@@ -341,10 +341,17 @@ scenario(
     pooler.launch("pgbouncer");
     const refusal = () => session(pooler.config).then(() => "admitted", String);
     await waitFor("a refusal that blames no password", async () => /no more connections/.test(await refusal()), 30_000);
+    // The controller still takes its key for revoked when it finds the restarted PgBouncer in use.
+    process.kill(pooler.pid("controller"), "SIGSTOP");
     assert.doesNotMatch((await generate("app")).out, new RegExp(id));
     await pooler.kill("pgbouncer");
-    // Until it has tried the new key, the controller may stop PgBouncer once more, which systemd would start again.
-    await pooler.ensureRunning({ restarts: true });
+    pooler.launch("pgbouncer");
+    await waitFor("a login with the new key", () => getsIn(pooler.config, "app", "one"), 30_000);
+    const client = await session(pooler.config);
+    process.kill(pooler.pid("controller"), "SIGCONT");
+    await pooler.ensureRunning();
+    await client.query("SELECT");
+    await client.end();
     assert(await getsIn(pooler.config, "app", "one"));
   },
 );

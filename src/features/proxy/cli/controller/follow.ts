@@ -74,7 +74,8 @@ class Controller {
   /** The file's contents when it was last read or written. */
   #saved: ControllerSettings;
   #check: { readonly id: number; readonly answer: Promise<CheckAnswer> } | null = null;
-  #isRevoked = false;
+  /** Set until the primary accepts this key or its successor. */
+  #revokedKey: string | null = null;
   #verifiesNames = true;
   #hasReachedPooler = false;
   readonly #passes = new Queue();
@@ -88,7 +89,7 @@ class Controller {
     const { addresses } = poolerPaths(directory);
     this.#nodes = new NodeAddresses(addresses, (error) => this.#logOnce(`could not update "${addresses}"`, error));
     this.#pooler = new Pooler(directory, settings.port, log);
-    const isRevoked = () => this.#isRevoked;
+    const isRevoked = () => this.#revokedKey !== null;
     const isContainer = settings.isReplaceable === true;
     this.#proxy = new ProxyController({
       directory,
@@ -191,12 +192,13 @@ class Controller {
     let repeat = () => {};
     this.#polled.add(agent);
     while (this.#settings.agents.includes(agent)) {
+      const { key } = this.#settings;
       try {
         const { authorities, ...rest } = await poll(this.#settings, { ...report, ...this.#proxy.report }, repeat);
         // Only a node that the present CA vouches for may name the next one.
         const route: Route = agent.startsWith("https:") ? { ...rest, authorities } : rest;
         // A node that lags may still accept a revoked key.
-        if (route.fromHolder) this.#isRevoked = false;
+        if (route.fromHolder) this.#revokedKey = null;
         this.#problems.delete(subject);
         this.#hear(agent, route);
         repeat = () => this.#hear(agent, { ...route, node: route.node && { ...route.node, rules: undefined } });
@@ -205,7 +207,7 @@ class Controller {
         report = { ...report, revision: route.revision, state, checked };
       } catch (error) {
         this.#logOnce(subject, error);
-        if (error instanceof RevokedKeyError) this.#noteRevoked();
+        if (error instanceof RevokedKeyError) this.#noteRevoked(key);
         this.#routes.lost(agent);
         const revision = outdatedRevision(report.revision);
         // The agent's server may have crashed too, and PgBouncer rejects clients until it is paused.
@@ -240,11 +242,11 @@ class Controller {
     return { ...answer, problems: [...answer.problems, ...(isKeptOut ? [] : ofProxy), ...this.#programs.problems()] };
   }
 
-  #noteRevoked(): void {
+  #noteRevoked(key: string): void {
     // A lost node's address may have passed to the primary of another cluster. A revocation reaches a majority of this one.
     const { agents } = this.#settings;
     if (2 * agents.filter((agent) => this.#problems.has(pollSubject(agent))).length < agents.length) return;
-    this.#isRevoked = true;
+    this.#revokedKey = key;
     // The directory may have been generated again, with a new key. The sessions of the old key end in any case.
     this.#settings = readControllerSettings(this.#directory) ?? this.#settings;
     void this.#converge();
@@ -269,7 +271,11 @@ class Controller {
     this.#next ??= this.#passes.run(async () => {
       this.#next = null;
       try {
-        if (this.#isRevoked) return await this.#pooler.close().then(() => "down" as const);
+        if (this.#revokedKey !== null) {
+          const { key } = readControllerSettings(this.#directory) ?? this.#settings;
+          await this.#pooler.close(key !== this.#revokedKey);
+          return "down";
+        }
         const goal = { ...this.#routes.goal(performance.now()), ...this.#proxy.pooledAccess };
         const state = await this.#pooler.converge(goal, goal.primary && this.#dialed(goal.primary));
         this.#problems.delete(subject);

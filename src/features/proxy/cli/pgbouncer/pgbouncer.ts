@@ -1,4 +1,5 @@
 /** Brings one PgBouncer to the wanted state from any state, including one left by a controller that was killed. */
+import { statSync } from "node:fs";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
 import type { PoolerGoal, PoolerReport, ServerAddress } from "../../state/route.js";
 import {
@@ -77,12 +78,17 @@ export class Pooler {
     }
   }
 
-  /** Ends all sessions, and leaves no target for a PgBouncer that is started again. A later `converge` restores it. */
-  async close(): Promise<void> {
-    const wasOpen = writeIfChanged(this.#paths.primary, revokedIni);
+  /**
+   * Ends all sessions, and leaves no target for a PgBouncer that is started again. A later `converge` restores it.
+   * @param hasNewKey if true, a PgBouncer that has started with the new files is spared, because nothing may start it again
+   */
+  async close(hasNewKey = false): Promise<void> {
+    const { primary, pid, users } = this.#paths;
+    const wasOpen = !hasNewKey && writeIfChanged(primary, revokedIni);
     this.#watchdog.disarm();
     try {
       await this.#console.connect();
+      if (hasNewKey && statSync(pid).mtimeMs >= statSync(users).mtimeMs) return;
       // Without a database, PgBouncer would tell its clients that their passwords are wrong.
       await this.#console.refuseClients();
       if (!wasOpen && (await this.#console.pools()).length === 0) return;
