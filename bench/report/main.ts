@@ -16,7 +16,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   quorum: "bench/quorum.sh --json",
   footprint: "bench/footprint.sh --json",
   routes: "bench/routes.sh --json",
-  proxy: "bench/routes.sh --routes local --cost --json",
+  proxy: "bench/routes.sh --routes local --cost --pairs 15 --json",
   hiccups: "bench/hiccups.sh --rounds 1 --json",
   busy: "bench/failover.sh --busy --rounds 3,wal=0,bare=0,bare:crash=3 --json",
   scale: "bench/scale.sh --json",

@@ -39,21 +39,37 @@ export async function measureThroughput(
     return (await text(psql.stdout)) === "off\n" || text(psql.stderr);
   };
   await waitFor("the route to lead to the primary", reachesPrimary);
-  const measure = async (workload: readonly string[], compare = (routed: number, plain: number) => routed / plain) => {
+  const measure = async (runPair: RunPair, workload: readonly string[], compare = ratio) => {
     const results: number[] = [];
     while (results.length < pairs) {
-      const sides = [new Side(bindir, workload, system.login), new Side(bindir, workload, direct)] as const;
-      const order = results.length % 2 === 0 ? sides : sides.toReversed();
-      for (let turn = 0; turn < turnsOfPair; turn++) for (const side of order) await side.takeTurn();
-      results.push(round(compare(...(await Promise.all([sides[0].finish(), sides[1].finish()]))), 3));
+      const [routed, plain] = [new Side(bindir, workload, system.login), new Side(bindir, workload, direct)];
+      await runPair(results.length % 2 === 0 ? [routed, plain] : [plain, routed]);
+      results.push(round(compare(await routed.finish(), await plain.finish()), 3));
     }
     return results;
   };
-  const ratios = await measure(workloads.reads);
+  const ratios = await measure(inTurns, workloads.reads);
   if (!cost) return { ratios };
-  const addedMicros = await measure(workloads.oneClient, (routed, plain) => 1000 / routed - 1000 / plain);
-  return { ratios, cost: { addedMicros, tpcbRatios: await measure(workloads.tpcb) } };
+  const addedMicros = await measure(inTurns, workloads.oneClient, (routed, plain) => 1000 / routed - 1000 / plain);
+  return { ratios, cost: { addedMicros, tpcbRatios: await measure(oneAfterTheOther, workloads.tpcb) } };
 }
+
+type RunPair = (sides: readonly Side[]) => Promise<void>;
+
+const ratio = (routed: number, plain: number) => routed / plain;
+
+const inTurns: RunPair = async (sides) => {
+  for (let turn = 0; turn < turnsOfPair; turn++) for (const side of sides) await side.takeTurn(turnMs);
+  await Promise.all(sides.map((side) => side.finish()));
+};
+
+/** For writes. A side that is stopped between its turns keeps its row locks, and the other side would wait for them. */
+const oneAfterTheOther: RunPair = async (sides) => {
+  for (const side of sides) {
+    await side.takeTurn(turnsOfPair * turnMs);
+    await side.finish();
+  }
+};
 
 /** A pgbench that runs only in its turns. */
 class Side {
@@ -69,15 +85,15 @@ class Side {
     this.#output = Promise.all([text(this.#child.stdout), text(this.#child.stderr), once(this.#child, "close")]);
   }
 
-  async takeTurn(): Promise<void> {
+  async takeTurn(ms: number): Promise<void> {
     const startMs = performance.now();
     this.#child.kill("SIGCONT");
-    await sleep(turnMs);
+    await sleep(ms);
     this.#child.kill("SIGSTOP");
     this.#turnsMs += performance.now() - startMs;
   }
 
-  /** @returns the transactions for each millisecond of its turns */
+  /** May be called again. @returns the transactions for each millisecond of its turns */
   async finish(): Promise<number> {
     // This is how pgbench learns that its time is up.
     this.#child.kill("SIGALRM");

@@ -20,6 +20,6 @@ until [ -n "${stopping:-}" ]; do
   requests run
   sleep 1
 done
-# The proxies would have stopped by now, if systemd did not keep them.
-sleep 2
+# Wait until systemd has stopped every unit that it does not keep for this one.
+while systemctl list-jobs --no-legend | grep -v ' app\.service ' | grep -q ' running'; do sleep 0.1; done
 requests shutdown
