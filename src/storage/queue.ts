@@ -8,4 +8,16 @@ export class Queue {
     this.#tail = result.catch(() => undefined);
     return result;
   }
+
+  /** Returns a function that resolves with a run of `task` which starts after the call. Calls share a run that is still waiting. */
+  coalesce<T>(task: () => Promise<T>): () => Promise<T> {
+    let waiting: Promise<T> | null = null;
+    return () => {
+      waiting ??= this.run(() => {
+        waiting = null;
+        return task();
+      });
+      return waiting;
+    };
+  }
 }

@@ -29,8 +29,6 @@ export class Lockouts {
   readonly #options: LockoutsOptions;
   #findings: readonly Finding[] = [];
   #dueMs = 0;
-  readonly #checks = new Queue();
-  #next: Promise<void> | null = null;
   #rereadsFile = false;
   /** By the resolved rules, which remain the same object until they change. */
   readonly #predicted = new WeakMap<readonly RouteRule[], { proxies: string; predictions: Prediction[] }>();
@@ -44,7 +42,10 @@ export class Lockouts {
   }
 
   poll(): void {
-    if (this.#options.clock.now() >= this.#dueMs) void this.#refresh();
+    const nowMs = this.#options.clock.now();
+    if (nowMs < this.#dueMs) return;
+    this.#dueMs = nowMs + everyMs;
+    void this.#refresh();
   }
 
   /** Resolves after a check that starts after this call, and so covers a file that was edited but not reloaded. Never rejects. */
@@ -55,16 +56,10 @@ export class Lockouts {
     this.#findings = [...this.#findings.filter(isProblem), skipped("pooler", unfinished)];
   }
 
-  #refresh(): Promise<void> {
-    const { clock, proxies, isServerUp } = this.#options;
-    this.#dueMs = clock.now() + everyMs;
-    this.#next ??= this.#checks.run(async () => {
-      this.#next = null;
-      const isNeeded = proxies().length > 0 && isServerUp();
-      this.#findings = isNeeded ? await this.#read().catch((error: unknown) => [skipped("pooler", error)]) : [];
-    });
-    return this.#next;
-  }
+  readonly #refresh = new Queue().coalesce(async () => {
+    const isNeeded = this.#options.proxies().length > 0 && this.#options.isServerUp();
+    this.#findings = isNeeded ? await this.#read().catch((error: unknown) => [skipped("pooler", error)]) : [];
+  });
 
   /** Warnings for a change of the cluster configuration. A prediction that fails does not prevent the change. */
   async review(before: readonly HbaRule[], after: readonly HbaRule[]): Promise<string[]> {

@@ -78,7 +78,6 @@ class Controller {
   #verifiesNames = true;
   #hasReachedPooler = false;
   readonly #passes = new Queue();
-  #next: Promise<PoolerReport["state"]> | null = null;
 
   constructor(directory: string, settings: ControllerSettings, log: (text: string) => void) {
     this.#directory = directory;
@@ -265,28 +264,24 @@ class Controller {
   }
 
   /** Resolves with the result of a pass that starts after this call. Passes run one at a time. */
-  #convergePooler(): Promise<PoolerReport["state"]> {
+  readonly #convergePooler = this.#passes.coalesce(async (): Promise<PoolerReport["state"]> => {
     const subject = "could not control PgBouncer";
-    this.#next ??= this.#passes.run(async () => {
-      this.#next = null;
-      try {
-        if (this.#revokedKey !== null) {
-          const { key } = readControllerSettings(this.#directory) ?? this.#settings;
-          await this.#pooler.close(key !== this.#revokedKey);
-          return "down";
-        }
-        const goal = { ...this.#routes.goal(performance.now()), ...this.#proxy.pooledAccess };
-        const state = await this.#pooler.converge(goal, goal.primary && this.#dialed(goal.primary));
-        this.#problems.delete(subject);
-        this.#hasReachedPooler = true;
-        return state;
-      } catch (error) {
-        this.#logOnce(subject, error);
+    try {
+      if (this.#revokedKey !== null) {
+        const { key } = readControllerSettings(this.#directory) ?? this.#settings;
+        await this.#pooler.close(key !== this.#revokedKey);
         return "down";
       }
-    });
-    return this.#next;
-  }
+      const goal = { ...this.#routes.goal(performance.now()), ...this.#proxy.pooledAccess };
+      const state = await this.#pooler.converge(goal, goal.primary && this.#dialed(goal.primary));
+      this.#problems.delete(subject);
+      this.#hasReachedPooler = true;
+      return state;
+    } catch (error) {
+      this.#logOnce(subject, error);
+      return "down";
+    }
+  });
 
   #logOnce(subject: string, error: unknown): void {
     const problem = describeError(error);

@@ -33,8 +33,6 @@ export class ProxyController {
   readonly #lost = new LostServers();
   readonly #routes: ProxyRoutes;
   readonly #haproxy: Haproxy;
-  readonly #passes = new Queue();
-  #next: Promise<void> | null = null;
   /** Null for a pooler without HAProxy. */
   #settings: ProxySettings | null;
   /** Where this host's clients connect. The controller tells the agents, and `uri` and `list` show it. */
@@ -103,17 +101,13 @@ export class ProxyController {
   }
 
   /** Resolves after a pass that starts after this call. Never rejects. */
-  converge(): Promise<void> {
-    this.#next ??= this.#passes.run(async () => {
-      this.#next = null;
-      const goal = this.#settings && this.#goal(this.#settings);
-      if (goal === null) return;
-      const failure = await this.#haproxy.converge(goal).then(() => null, describeError);
-      if (failure !== null && failure !== this.#failure) this.#options.log(`could not control HAProxy: ${failure}`);
-      this.#failure = failure;
-    });
-    return this.#next;
-  }
+  readonly converge = new Queue().coalesce(async () => {
+    const goal = this.#settings && this.#goal(this.#settings);
+    if (goal === null) return;
+    const failure = await this.#haproxy.converge(goal).then(() => null, describeError);
+    if (failure !== null && failure !== this.#failure) this.#options.log(`could not control HAProxy: ${failure}`);
+    this.#failure = failure;
+  });
 
   get primaryAccess(): PrimaryAccess {
     const access = this.#routes.primaryAccess;

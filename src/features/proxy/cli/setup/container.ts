@@ -18,14 +18,12 @@ import { isUnable, unable } from "../../../../control/values/unable.js";
 import { LoginError } from "../../../../postgres/client/login-error.js";
 import { replaceFileDurably } from "../../../../storage/durable-file.js";
 import { requestInvitation } from "../../../../transport/invitation.js";
-import { poolerKeyDigest } from "../../http/routes.js";
-import { poolerRoleName } from "../../state/keys.js";
 import type { ServerAddress } from "../../state/route.js";
 import { type ControllerSettings, poolerPaths } from "../directory/files.js";
 import { writeProxySettings } from "../directory/haproxy-files.js";
 import { applyOptions, defaultProxySettings, type ProxyOptions, type ProxySettings } from "../directory/settings.js";
 import { findRoute, movedAgents, NoRouteError } from "../nodes/route-client.js";
-import { logIn, lookupCredentials, register, servedRoles } from "./credentials.js";
+import { logIn, lookupCredentials, namesOfKey, register, servedRoles } from "./credentials.js";
 import { type GenerateOptions, readInputs, writeDirectory } from "./generate.js";
 import { type ProxyToken, parseProxyToken, readToken, refuseRoles } from "./token.js";
 
@@ -127,7 +125,7 @@ export function deriveIdentity(joinSecret: string, roles: readonly string[]): Id
       .update(JSON.stringify([purpose, users]))
       .digest("hex");
   const key = derive("pooler key");
-  return { users, key, role: poolerRoleName(poolerKeyDigest(key)), password: derive("pooler password") };
+  return { users, key, role: namesOfKey(key).role, password: derive("pooler password") };
 }
 
 /** A container may return with another address, so with --server-ca, names are not cached for long. @throws CliError */

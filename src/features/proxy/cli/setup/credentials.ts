@@ -10,7 +10,7 @@ import { scramVerifier } from "../../../../postgres/client/scram.js";
 import { readFileIfThere } from "../../../../storage/durable-file.js";
 import type { Admission } from "../../agent/commands.js";
 import { poolerKeyDigest } from "../../http/routes.js";
-import { poolerRoleName } from "../../state/keys.js";
+import { poolerKeyId, poolerRoleName } from "../../state/keys.js";
 import type { ServerAddress } from "../../state/route.js";
 import { ordinaryRoles } from "../../state/rules.js";
 import { copiesSecrets, lookupPassword, poolerPaths, userList } from "../directory/files.js";
@@ -37,6 +37,12 @@ export interface Credentials {
 /** Each login may be written to the server's log. */
 const maxTrialLogins = 5;
 
+/** What the cluster knows of a key. */
+export function namesOfKey(key: string): { readonly digest: string; readonly id: string; readonly role: string } {
+  const digest = poolerKeyDigest(key);
+  return { digest, id: poolerKeyId(digest), role: poolerRoleName(digest) };
+}
+
 /** The list of roles for --user and --all-users. @throws CliError */
 export function servedRoles(named: readonly string[], allUsers = false): string[] {
   if (named.includes(ordinaryRoles))
@@ -60,8 +66,7 @@ export async function obtainCredentials(agent: AgentClient, request: CredentialR
     throw new CliError("bad-usage", message, "Name its roles with --user, or use a new directory.");
   }
   const key = request.key ?? randomBytes(32).toString("hex");
-  const digest = poolerKeyDigest(key);
-  const role = poolerRoleName(digest);
+  const { digest, role } = namesOfKey(key);
   const password = lookupPassword(request.directory, role) ?? randomBytes(32).toString("hex");
   const withCopies = async (why: string): Promise<Credentials> => ({
     key,
@@ -101,7 +106,7 @@ export async function obtainCredentials(agent: AgentClient, request: CredentialR
 }
 
 export function lookupCredentials({ key, password }: { readonly key: string; readonly password: string }): Credentials {
-  const lookupRole = poolerRoleName(poolerKeyDigest(key));
+  const lookupRole = namesOfKey(key).role;
   return { key, lookupRole, userList: userList([{ name: lookupRole, secret: password }]), warnings: [] };
 }
 

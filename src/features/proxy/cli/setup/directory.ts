@@ -10,8 +10,6 @@ import { ownProgram } from "../../../../cli/run.js";
 import { becomeServerUser, cleanEnvironment } from "../../../../cli/setup/host.js";
 import { networkContains } from "../../../../control/hba/network.js";
 import { readFileIfThere } from "../../../../storage/durable-file.js";
-import { poolerKeyDigest } from "../../http/routes.js";
-import { poolerKeyId, poolerRoleName } from "../../state/keys.js";
 import { lookupPassword, poolerPaths, readControllerSettings } from "../directory/files.js";
 import { writeProxySettings } from "../directory/haproxy-files.js";
 import {
@@ -23,7 +21,7 @@ import {
 import { listenAddress, type ProxySettings, readProxySettings } from "../directory/settings.js";
 import { agentHost, findRoute, movedAgents, type NoRouteError, noAnswerHint } from "../nodes/route-client.js";
 import { proxyServices, writeUnits } from "../processes/services.js";
-import { lookupCredentials } from "./credentials.js";
+import { lookupCredentials, namesOfKey } from "./credentials.js";
 import { type GenerateOptions, readInputs, registerOnNode, writeDirectory } from "./generate.js";
 import type { ProxyToken } from "./token.js";
 
@@ -69,7 +67,7 @@ export async function writeProxyDirectory(request: DirectoryRequest): Promise<Wr
   if (inputs.before !== null) savePendingChanges(directory, pending);
   writeProxySettings(directory, settings);
   writeUnits(directory, Object.values(proxyServices(directory, settings.pooledPort, userInfo().username)));
-  return { keyId: poolerKeyId(poolerKeyDigest(key)), pending, warnings, hasPrimary: primary !== null };
+  return { keyId: namesOfKey(key).id, pending, warnings, hasPrimary: primary !== null };
 }
 
 function optionsOf({ directory, settings, flags }: DirectoryRequest) {
@@ -117,7 +115,7 @@ function checkContainers({ containers = [] }: ProxySettings, agents: readonly st
 function savedToken(directory: string): ProxyToken | null {
   const controller = readControllerSettings(directory);
   if (controller === null) return null;
-  const password = lookupPassword(directory, poolerRoleName(poolerKeyDigest(controller.key)));
+  const password = lookupPassword(directory, namesOfKey(controller.key).role);
   return password === null ? null : { ...controller, password };
 }
 

@@ -11,8 +11,6 @@ import { pooledLimits } from "../../../../cli/routing/pooled-limits.js";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { readTextSync } from "../../../../storage/limited-read.js";
 import { alternativeNames, loopbackHosts } from "../../../../transport/pki.js";
-import { poolerKeyDigest } from "../../http/routes.js";
-import { poolerKeyId } from "../../state/keys.js";
 import type { ServerAddress } from "../../state/route.js";
 import {
   type ControllerSettings,
@@ -32,7 +30,7 @@ import { poolerHba } from "../directory/hba.js";
 import { describeSource, type Sources, saveSources } from "../directory/renewals.js";
 import { pgbouncerVersion } from "../processes/pgbouncer.js";
 import { findProgram, proxyServices, writeUnits } from "../processes/services.js";
-import { type Credentials, obtainCredentials, servedRoles } from "./credentials.js";
+import { type Credentials, namesOfKey, obtainCredentials, servedRoles } from "./credentials.js";
 
 export interface GenerateOptions
   extends Pick<PoolerLayout, "directory" | "bind" | "port" | "poolMode" | "socketTimeout" | "clientRules"> {
@@ -128,9 +126,8 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
   const { pgbouncer, controller } = proxyServices(directory, port, userInfo().username, false);
   writeUnits(directory, [pgbouncer, controller]);
 
-  const id = poolerKeyId(poolerKeyDigest(key));
   const served = allUsers ? ["all ordinary roles", ...named] : named;
-  terminal.print(`wrote ${directory} for ${served.join(", ")} (pooler key ${id})`);
+  terminal.print(`wrote ${directory} for ${served.join(", ")} (pooler key ${namesOfKey(key).id})`);
   if (lookupRole !== null)
     terminal.print(
       `If no rule admits these roles from the pooler's host yet, add one with "pg_replica config allow". It also admits ${lookupRole}.`,

@@ -7,11 +7,9 @@ import { CliError, describeError } from "../../../../cli/errors.js";
 import type { Terminal } from "../../../../cli/output/terminal.js";
 import { nodesUseTls } from "../../../../cli/routing/uri.js";
 import { readBytes, readStream } from "../../../../storage/limited-read.js";
-import { poolerKeyDigest } from "../../http/routes.js";
-import { poolerKeyId } from "../../state/keys.js";
 import { parseJson } from "../directory/files.js";
 import { loginSchema, type ProxyOptions } from "../directory/settings.js";
-import { register, servedRoles } from "./credentials.js";
+import { namesOfKey, register, servedRoles } from "./credentials.js";
 import { readCertificate, readCluster } from "./generate.js";
 
 const prefix = "pgrproxy1.";
@@ -47,9 +45,7 @@ export async function runProxyToken(
   terminal.note(
     'On each application\'s host, install pg-replica-proxy, and give this token to "pg_replica proxy setup --token-file -".',
   );
-  terminal.note(
-    `Keep it secret. It is valid until "pg_replica pgbouncer revoke ${poolerKeyId(poolerKeyDigest(key))}".`,
-  );
+  terminal.note(`Keep it secret. It is valid until "pg_replica pgbouncer revoke ${namesOfKey(key).id}".`);
 }
 
 /** @throws CliError */
