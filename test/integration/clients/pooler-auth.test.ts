@@ -146,24 +146,34 @@ scenario("doctor and a switchover's checks find the logins that only a new conne
   await expectRefusal(/cannot look up passwords in database "postgres": .*password authentication failed/);
   await sql(`ALTER ROLE ${user} PASSWORD '${password}'`);
   assert.equal((await dryRun()).code, 0);
+
+  await sql(`GRANT CONNECT ON DATABASE postgres TO ${user}; REVOKE CONNECT ON DATABASE postgres FROM PUBLIC`);
+  const isReported = async () =>
+    /^warning: .* "app", which can no longer connect to database "postgres"/m.test(await poolerFindings());
+  await waitFor("doctor to report the missing privilege", isReported, 30_000);
+  await sql(`GRANT CONNECT ON DATABASE postgres TO PUBLIC; REVOKE CONNECT ON DATABASE postgres FROM ${user}`);
   await client.end();
 });
 
-scenario("after a password is set again, a waiting client gets an error, and idle ones stay", async () => {
-  const config = { ...pooler.config, user: "app", password: "one" };
-  const [idle, busy] = [await session(config), await session(config)];
-  const isQuiet = async () => ((await getsIn(config, "app", "one")) && (await poolerFindings())) === "";
-  await waitFor("doctor to find nothing", isQuiet, 30_000);
-  await sql("ALTER ROLE app PASSWORD 'one'");
-  // A connection that is older than the role has no user name.
-  const end = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+scenario(
+  "after a password is set again, doctor warns, a waiting client gets an error, and idle ones stay",
+  async () => {
+    const config = { ...pooler.config, user: "app", password: "one" };
+    const [idle, busy] = [await session(config), await session(config)];
+    const isQuiet = async () => ((await getsIn(config, "app", "one")) && (await poolerFindings())) === "";
+    await waitFor("doctor to find nothing", isQuiet, 30_000);
+    await sql("ALTER ROLE app PASSWORD 'one'");
+    assert.match(await poolerFindings(), /^warning: .* role "app" in database "postgres", .* password was set again/);
+    // A connection that is older than the role has no user name.
+    const end = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
       WHERE backend_type = 'client backend' AND coalesce(usename, 'app') = 'app'`;
-  await waitFor("the pool's server connections to end", async () => (await sql(end)).length === 0, 30_000);
-  await assert.rejects(busy.query("SELECT"), /query_wait_timeout|password authentication failed/);
-  await waitFor("doctor to find nothing after a login", isQuiet, 30_000);
-  await idle.query("SELECT");
-  await idle.end();
-});
+    await waitFor("the pool's server connections to end", async () => (await sql(end)).length === 0, 30_000);
+    await assert.rejects(busy.query("SELECT"), /query_wait_timeout|password authentication failed/);
+    await waitFor("doctor to find nothing after a login", isQuiet, 30_000);
+    await idle.query("SELECT");
+    await idle.end();
+  },
+);
 
 scenario("names with special characters work, and so does a database without CONNECT for PUBLIC", async () => {
   const name = pg.escapeIdentifier(odd);

@@ -5,8 +5,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { rootCertificates } from "node:tls";
-import { checkPooler } from "../../../../src/features/proxy/cli/controller/checker.js";
+import { Checker } from "../../../../src/features/proxy/cli/controller/checker.js";
 import { withAuthorities } from "../../../../src/features/proxy/cli/controller/follow.js";
+import { PasswordChanges } from "../../../../src/features/proxy/cli/pgbouncer/passwords.js";
 import { createAuthority, generateKey } from "../../../../src/transport/pki.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pooler-"));
@@ -26,11 +27,8 @@ test("a controller adopts the cluster's next CA, drops the former, and keeps any
 test("a pooler blocks a switchover only if it can reach no agent but the primary's", async () => {
   const nodes = ["a", "b", "c"].map((name) => ({ name, agent: name, server: null }));
   const verdict = async (...closed: string[]) => {
-    const tryAgent = async (agent: string) => assert(!closed.includes(agent), "untrusted");
-    const { problems } = await checkPooler(
-      { directory, port: 1, access: { isLeftOut: false }, tryAgent },
-      { id: 1, nodes },
-    );
+    const checker = new Checker(directory, 1, async (agent) => assert(!closed.includes(agent), "untrusted"));
+    const { problems } = await checker.check({ id: 1, nodes });
     return problems
       .filter(({ problem }) => /HTTP port/.test(problem))
       .map(({ level, successor }) => [level, successor]);
@@ -38,4 +36,18 @@ test("a pooler blocks a switchover only if it can reach no agent but the primary
   assert.deepEqual(await verdict(), []);
   assert.deepEqual(await verdict("a", "b"), [["warning", undefined]]);
   assert.deepEqual(await verdict("b", "c"), [["error", "*"]]);
+});
+
+test("a pool is in doubt from a change of its role's secret until a login to its database", () => {
+  const changes = new PasswordChanges();
+  const pools = ["d", "e"].map((database) => ({ database, user: "app" }));
+  const doubts = (secret: string, lastLookupInD: string) => {
+    const servers = [{ database: "d", user: "lookup", connect_time: "1", request_time: lastLookupInD }];
+    return changes.update(new Map([["app", secret]]), pools, servers, "lookup").map(({ database }) => database);
+  };
+  changes.remember("app", "first");
+  assert.deepEqual(doubts("first", "2"), []);
+  assert.deepEqual(doubts("second", "2"), ["d", "e"]);
+  assert.deepEqual(doubts("second", "2"), ["d", "e"]);
+  assert.deepEqual(doubts("second", "3"), ["e"]);
 });

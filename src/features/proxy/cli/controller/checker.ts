@@ -15,12 +15,22 @@ import {
 import { poolerPaths } from "../directory/files.js";
 import { checkCertificates } from "../directory/renewals.js";
 import { ping } from "../nodes/ping.js";
-import { AdminConsole, serverCount } from "../pgbouncer/console.js";
-import { TrialLogins, trialDatabase } from "../pgbouncer/logins.js";
+import { AdminConsole, type Pool, serverCount } from "../pgbouncer/console.js";
+import { type Lookup, TrialLogins, trialDatabase } from "../pgbouncer/logins.js";
+import { PasswordChanges } from "../pgbouncer/passwords.js";
 import { poolLimit } from "../pgbouncer/pool-limit.js";
 
 interface UsedLogin extends Login {
   readonly hasClients: boolean;
+}
+
+interface Trial {
+  readonly console: AdminConsole;
+  readonly logins: TrialLogins;
+  readonly primary: ServerAddress;
+  readonly pools: readonly UsedLogin[];
+  /** The lookup role's logins. */
+  readonly lookups: readonly UsedLogin[];
 }
 
 /** The answer is due within a few seconds, and must fit into a poll. */
@@ -32,142 +42,200 @@ const knocksAtOnce = 4;
 
 const quoted = JSON.stringify;
 
-export interface CheckedPooler {
-  readonly directory: string;
-  readonly port: number;
-  readonly access: PrimaryAccess;
-  readonly tryAgent: (agent: string) => Promise<unknown>;
-}
+export class Checker {
+  readonly #directory: string;
+  readonly #port: number;
+  readonly #tryAgent: (agent: string) => Promise<unknown>;
+  readonly #passwords = new PasswordChanges();
+  readonly #notedRoles = new Set<string>();
 
-/** Never rejects. */
-export async function checkPooler(pooler: CheckedPooler, request: CheckRequest): Promise<CheckAnswer> {
-  // A connection of its own never holds up a pause.
-  const console = new AdminConsole(pooler.directory, pooler.port);
-  const [ofAgents, ofServers] = await Promise.all([
-    checkAgents(pooler, request),
-    checkServers(pooler, request, console).catch(notChecked),
-  ]);
-  console.close();
-  const problems = [...checkDirectory(pooler), ...ofAgents, ...ofServers.problems]
-    .sort((a, b) => Number(b.successor !== undefined) - Number(a.successor !== undefined))
-    .slice(0, maxProblems)
-    .map((problem) => ({ ...problem, problem: problem.problem.slice(0, maxTextLength) }));
-  return { ...ofServers, id: request.id, problems };
-}
-
-function checkDirectory({ directory }: CheckedPooler): PoolerProblem[] {
-  const file = `${poolerPaths(directory).primary}.new`;
-  try {
-    writeFileSync(file, "\n", { mode: 0o600 });
-    rmSync(file);
-    return [];
-  } catch (error) {
-    const problem = `cannot record a new primary: ${describeError(error)}`;
-    return [{ level: "error", successor: anySuccessor, problem, fix: "Let the controller write to its directory." }];
+  constructor(directory: string, port: number, tryAgent: (agent: string) => Promise<unknown>) {
+    this.#directory = directory;
+    this.#port = port;
+    this.#tryAgent = tryAgent;
   }
-}
 
-/** Any agent can name the next primary, but the present primary's stops with its server. */
-async function checkAgents({ tryAgent }: CheckedPooler, { nodes }: CheckRequest): Promise<PoolerProblem[]> {
-  const results = await Promise.all(
-    nodes
-      .flatMap(({ name, agent }) => (agent === null ? [] : { name, agent }))
-      .map(async ({ name, agent }) => ({ name, why: await tryAgent(agent).then(() => null, describeError) })),
-  );
-  const others = results.filter(({ name }) => name !== nodes[0]?.name);
-  const hasNoUsableSuccessor = others.length > 0 && others.every(({ why }) => why !== null);
-  return [...new Set(results.flatMap(({ why }) => why ?? []))].map((why) => {
-    const names = results.filter((result) => result.why === why).map(({ name }) => quoted(name));
-    return {
-      ...(hasNoUsableSuccessor ? { level: "error", successor: anySuccessor } : { level: "warning" }),
-      problem: `cannot make a new connection to the HTTP port of ${names.length === 1 ? "node" : "nodes"} ${names.join(", ")}: ${why}`,
-      fix: 'Open that port to the pooler\'s host. If the certificates have another CA now, run "pg_replica pgbouncer" again with --cacert.',
-    };
-  });
-}
-
-async function checkServers(
-  { directory, access: { destination, isLeftOut } }: CheckedPooler,
-  { nodes, databases: open = ["postgres"], delayMs = 0 }: CheckRequest,
-  console: AdminConsole,
-): Promise<Omit<CheckAnswer, "id">> {
-  await console.connect();
-  const servers = nodes.flatMap(({ server }) => server ?? []);
-  const [primary] = servers;
-  if (primary === undefined) return { problems: [] };
-  await sleep(delayMs);
-  const settings = await console.settings();
-  const logins = new TrialLogins(directory, settings);
-  const role = logins.lookupRole;
-  const databases = await console.databasesAt(primary);
-  const inUse = (await console.pools())
-    .filter((pool) => databases.some(({ name }) => name === pool.database))
-    .filter((pool) => pool.user !== role && Number(pool.cl_active) + serverCount(pool) > 0);
-  const pools = inUse
-    .toSorted((a, b) => Number(b.cl_active) - Number(a.cl_active))
-    .slice(0, maxPools)
-    .map(({ database, user, cl_active }) => ({ database, user, hasClients: Number(cl_active) > 0 }));
-  const idle = role && destination && trialDatabase(open, role, destination, isLeftOut);
-  const lookups = role === null ? [] : lookupsFor(pools, role, settings.auth_dbname, idle);
-  const used = [...pools, ...lookups];
-  const problems = await Promise.all([
-    used.length === 0 ? checkPorts(servers) : checkLogins(logins, servers, used, isLeftOut),
-    checkLookups(logins, primary, lookups),
-    checkCertificates(directory, settings.client_tls_cert_file ?? "", Date.now()),
-  ]);
-  return { problems: problems.flat(), poolLimit: poolLimit(inUse, databases, Number(settings.max_user_connections)) };
-}
-
-/** @param servers the primary first */
-async function checkLogins(
-  logins: TrialLogins,
-  servers: readonly ServerAddress[],
-  used: readonly UsedLogin[],
-  isLeftOut: boolean,
-): Promise<PoolerProblem[]> {
-  const refusals = await Promise.all(servers.map((server) => knockAll(logins, server, used)));
-  const refusal = [...(refusals[0]?.values() ?? [])].find(({ reason }) => reason === "hba");
-  if (isLeftOut && refusal?.clientAddress) {
-    const problem = `cannot serve any application, because no rule allows them from ${refusal.clientAddress}`;
-    return [{ level: "error", problem, fix: allowHint([refusal.clientAddress]) }];
+  /** Never rejects. */
+  async check(request: CheckRequest, access: PrimaryAccess = { isLeftOut: false }): Promise<CheckAnswer> {
+    const [ofAgents, ofServers] = await Promise.all([
+      this.#checkAgents(request.nodes),
+      this.#withConsole((console) => this.#checkServers(console, request, access)).catch(notChecked),
+    ]);
+    const problems = [this.#checkDirectory(), ofAgents, ofServers.problems]
+      .flat()
+      .sort((a, b) => Number(b.successor !== undefined) - Number(a.successor !== undefined))
+      .slice(0, maxProblems)
+      .map((one) => ({ ...one, problem: one.problem.slice(0, maxTextLength) }));
+    return { ...ofServers, id: request.id, problems };
   }
-  // A login that nobody uses and the primary rejects too is one that the operator does not want.
-  const isWanted = (login: UsedLogin) => login.hasClients || refusals[0]?.get(login)?.reason !== "hba";
-  return servers.flatMap((server, at) =>
-    [...(refusals[at] ?? [])]
-      .filter(([login, { reason }]) => reason !== "hba" || isWanted(login))
-      .slice(0, 1)
-      .map(([login, error]) => refused(server, login.user, error, at === 0)),
-  );
-}
 
-/** Roles and passwords are replicated, so the primary answers for all nodes. */
-async function checkLookups(
-  logins: TrialLogins,
-  primary: ServerAddress,
-  lookups: readonly UsedLogin[],
-): Promise<PoolerProblem[]> {
-  const problems: PoolerProblem[] = [];
-  for (const lookup of lookups) {
-    try {
-      await logins.lookUp(primary, lookup);
-    } catch (error) {
-      const reason = error instanceof LoginError ? error.reason : "other";
-      if (reason === "not-installed") throw error;
-      // Knocking reports these.
-      if (reason === "unreachable") break;
-      if (reason === "hba" || (reason === "other" && error instanceof LoginError && error.code === undefined)) continue;
-      const isLockedOut = reason === "wrong-password" || reason === "role";
-      if (!isLockedOut && !lookup.hasClients) continue;
-      problems.push({
-        ...(isLockedOut || reason === "privilege" ? { level: "error", successor: anySuccessor } : { level: "warning" }),
-        problem: `cannot look up passwords in database ${quoted(lookup.database)}: ${describeError(error)}`,
-        fix: 'Run "pg_replica pgbouncer" again, which restores the lookup role and its privileges.',
-      });
-      if (isLockedOut) break;
+  /** Reads the secret of each role when its first client appears, so that a check can tell that it has changed. */
+  noteRoles(pools: readonly Pool[], primary: ServerAddress): void {
+    for (const { database, user, cl_active } of pools) {
+      if (Number(cl_active) === 0 || this.#notedRoles.has(user)) continue;
+      this.#notedRoles.add(user);
+      // If this fails, the next check reads the secret or reports why it cannot.
+      this.#withConsole(async (console) => {
+        const settings = await console.settings();
+        const logins = new TrialLogins(this.#directory, settings);
+        if (logins.lookupRole === null || logins.lookupRole === user) return;
+        const { secrets } = await logins.lookUp(primary, settings.auth_dbname || database, [{ database, user }]);
+        this.#passwords.remember(user, secrets.get(user));
+      }).catch(() => undefined);
     }
   }
-  return problems;
+
+  #checkDirectory(): PoolerProblem[] {
+    const file = `${poolerPaths(this.#directory).primary}.new`;
+    try {
+      writeFileSync(file, "\n", { mode: 0o600 });
+      rmSync(file);
+      return [];
+    } catch (error) {
+      const problem = `cannot record a new primary: ${describeError(error)}`;
+      return [{ level: "error", successor: anySuccessor, problem, fix: "Let the controller write to its directory." }];
+    }
+  }
+
+  /** Any agent can name the next primary, but the present primary's stops with its server. */
+  async #checkAgents(nodes: CheckRequest["nodes"]): Promise<PoolerProblem[]> {
+    const results = await Promise.all(
+      nodes
+        .flatMap(({ name, agent }) => (agent === null ? [] : { name, agent }))
+        .map(async ({ name, agent }) => ({ name, why: await this.#tryAgent(agent).then(() => null, describeError) })),
+    );
+    const others = results.filter(({ name }) => name !== nodes[0]?.name);
+    const hasNoUsableSuccessor = others.length > 0 && others.every(({ why }) => why !== null);
+    return [...new Set(results.flatMap(({ why }) => why ?? []))].map((why) => {
+      const names = results.filter((result) => result.why === why).map(({ name }) => quoted(name));
+      return {
+        ...(hasNoUsableSuccessor ? { level: "error", successor: anySuccessor } : { level: "warning" }),
+        problem: `cannot make a new connection to the HTTP port of ${names.length === 1 ? "node" : "nodes"} ${names.join(", ")}: ${why}`,
+        fix: 'Open that port to the pooler\'s host. If the certificates have another CA now, run "pg_replica pgbouncer" again with --cacert.',
+      };
+    });
+  }
+
+  async #checkServers(
+    console: AdminConsole,
+    { nodes, databases: open = ["postgres"], delayMs = 0 }: CheckRequest,
+    { destination, isLeftOut }: PrimaryAccess,
+  ): Promise<Omit<CheckAnswer, "id">> {
+    const servers = nodes.flatMap(({ server }) => server ?? []);
+    const [primary] = servers;
+    if (primary === undefined) return { problems: [] };
+    await sleep(delayMs);
+    const settings = await console.settings();
+    const logins = new TrialLogins(this.#directory, settings);
+    const databases = await console.databasesAt(primary);
+    const inUse = (await console.pools())
+      .filter((pool) => databases.some(({ name }) => name === pool.database))
+      .filter((pool) => pool.user !== logins.lookupRole && Number(pool.cl_active) + serverCount(pool) > 0);
+    const pools = inUse
+      .toSorted((a, b) => Number(b.cl_active) - Number(a.cl_active))
+      .slice(0, maxPools)
+      .map(({ database, user, cl_active }) => ({ database, user, hasClients: Number(cl_active) > 0 }));
+    const role = logins.lookupRole;
+    const idle = role && destination && trialDatabase(open, role, destination, isLeftOut);
+    const lookups = role === null ? [] : lookupsFor(pools, role, settings.auth_dbname, idle);
+    const ofLogins =
+      pools.length + lookups.length === 0
+        ? await checkPorts(servers)
+        : await this.#checkLogins({ console, logins, primary, pools, lookups }, servers, isLeftOut);
+    const ofFiles = await checkCertificates(this.#directory, settings.client_tls_cert_file ?? "", Date.now());
+    const limit = poolLimit(inUse, databases, Number(settings.max_user_connections));
+    return { problems: [...ofLogins, ...ofFiles], poolLimit: limit };
+  }
+
+  async #checkLogins(trial: Trial, servers: readonly ServerAddress[], isLeftOut: boolean): Promise<PoolerProblem[]> {
+    const { logins, primary, pools, lookups } = trial;
+    const [refusals, ofRoles] = await Promise.all([
+      Promise.all(servers.map((server) => knockAll(logins, server, [...pools, ...lookups]))),
+      this.#checkRoles(trial),
+    ]);
+    const refusal = [...(refusals[0]?.values() ?? [])].find(({ reason }) => reason === "hba");
+    if (isLeftOut && refusal?.clientAddress) {
+      const problem = `cannot serve any application, because no rule allows them from ${refusal.clientAddress}`;
+      return [{ level: "error", problem, fix: allowHint([refusal.clientAddress]) }];
+    }
+    // A login that nobody uses and the primary rejects too is one that the operator does not want.
+    const isWanted = (login: UsedLogin) => login.hasClients || refusals[0]?.get(login)?.reason !== "hba";
+    const ofNodes = servers.flatMap((server, at) =>
+      [...(refusals[at] ?? [])]
+        .filter(([login, { reason }]) => reason !== "hba" || isWanted(login))
+        .slice(0, 1)
+        .map(([login, error]) => refused(server, login.user, error, server === primary)),
+    );
+    return [...ofNodes, ...ofRoles];
+  }
+
+  /** Roles and passwords are replicated, so the primary answers for all nodes. */
+  async #checkRoles({ console, logins, primary, pools, lookups }: Trial): Promise<PoolerProblem[]> {
+    if (logins.lookupRole === null) return [];
+    const used = pools.filter(({ hasClients }) => hasClients);
+    const problems: PoolerProblem[] = [];
+    let found: Lookup | undefined;
+    for (const lookup of lookups) {
+      try {
+        // All databases give the same answers, so one question shows that the lookup works in a further one.
+        const answer = await logins.lookUp(primary, lookup.database, found ? pools.slice(0, 1) : pools);
+        found ??= answer;
+      } catch (error) {
+        const reason = error instanceof LoginError ? error.reason : "other";
+        if (reason === "not-installed") throw error;
+        // Knocking reports these.
+        if (reason === "unreachable") break;
+        if (reason === "hba" || (reason === "other" && error instanceof LoginError && error.code === undefined))
+          continue;
+        const isLockedOut = reason === "wrong-password" || reason === "role";
+        if (!isLockedOut && !lookup.hasClients) continue;
+        problems.push({
+          ...(isLockedOut || reason === "privilege"
+            ? { level: "error", successor: anySuccessor }
+            : { level: "warning" }),
+          problem: `cannot look up passwords in database ${quoted(lookup.database)}: ${describeError(error)}`,
+          fix: 'Run "pg_replica pgbouncer" again, which restores the lookup role and its privileges.',
+        });
+        if (isLockedOut) break;
+      }
+    }
+    const { secrets, barred }: Lookup = found ?? { secrets: new Map(), barred: [] };
+    const doubts = this.#passwords.update(secrets, used, await console.servers(), logins.lookupRole);
+    const consequence = "they get an error when its server connections are replaced";
+    return [
+      ...problems,
+      ...[...new Set(used.map(({ user }) => user))]
+        .filter((role) => secrets.get(role) === null)
+        .map((role) => ({
+          level: "warning" as const,
+          problem: `has clients of role ${quoted(role)}, which can no longer log in through it; ${consequence}`,
+          fix: "Disconnect those clients, or give the role LOGIN and a valid SCRAM password, and name it in --user.",
+        })),
+      ...used
+        .filter((pool) => barred.some(({ database, user }) => database === pool.database && user === pool.user))
+        .map(({ database, user }) => ({
+          level: "warning" as const,
+          problem: `has clients of role ${quoted(user)}, which can no longer connect to database ${quoted(database)}; ${consequence}`,
+          fix: "Disconnect those clients, or grant the role CONNECT and let the database allow connections.",
+        })),
+      ...doubts.map(({ database, user }) => ({
+        level: "warning" as const,
+        problem: `has clients of role ${quoted(user)} in database ${quoted(database)}, and the role's password was set again; unless one has logged in since, ${consequence}`,
+        fix: "Log in once through the pooler, with that role and database.",
+      })),
+    ];
+  }
+
+  /** Uses a connection of its own, so that it never holds up a pause. */
+  async #withConsole<T>(use: (console: AdminConsole) => Promise<T>): Promise<T> {
+    const console = new AdminConsole(this.#directory, this.#port);
+    try {
+      await console.connect();
+      return await use(console);
+    } finally {
+      console.close();
+    }
+  }
 }
 
 /** @param idleDatabase for a pooler that has no pools */

@@ -30,7 +30,7 @@ import { agentOnThisMachine } from "../nodes/machine-node.js";
 import { agentHost, findRoute, pollRoute, RevokedKeyError, routePoller } from "../nodes/route-client.js";
 import { Pooler } from "../pgbouncer/pgbouncer.js";
 import { ReplacedPrograms } from "../processes/replaced.js";
-import { checkPooler } from "./checker.js";
+import { Checker } from "./checker.js";
 import { ProxyController } from "./proxy.js";
 import { announceReadiness } from "./readiness.js";
 
@@ -64,6 +64,7 @@ class Controller {
   readonly #pooler: Pooler;
   readonly #proxy: ProxyController;
   readonly #programs: ReplacedPrograms;
+  readonly #checker: Checker;
   readonly #report: PoolerReport;
   readonly #routes = new RouteTable();
   readonly #polled = new Set<string>();
@@ -103,6 +104,8 @@ class Controller {
     const usesLookup = !copiesSecrets(readFileIfThere(poolerPaths(directory).config) ?? "");
     const traits = { usesLookup, canCheck: true, isReplaceable: isContainer };
     this.#report = { name: poolerName(settings.port), revision: "", state: "serving", ...traits };
+    const trial = { ...this.#report, isTrial: true };
+    this.#checker = new Checker(directory, settings.port, (agent) => pollRoute(agent, this.#settings, trial));
   }
 
   async run(): Promise<never> {
@@ -115,8 +118,10 @@ class Controller {
     for (await sleep(startupMs); ; await sleep(retryMs)) {
       await this.#converge();
       this.#trackMembers();
-      const isOpen = this.#routes.best(performance.now())?.status === "open";
-      if (isOpen && this.#programs.shouldRestartController(performance.now())) {
+      const route = this.#routes.best(performance.now());
+      if (route?.status !== "open" || route.primary === null) continue;
+      this.#checker.noteRoles(this.#pooler.pools, this.#dialed(route.primary));
+      if (this.#programs.shouldRestartController(performance.now())) {
         this.#log("restarting, because pg_replica or one of its libraries was replaced");
         await this.#passes.run(async () => process.exit());
       }
@@ -227,14 +232,10 @@ class Controller {
 
   async #runCheck(request: CheckRequest): Promise<CheckAnswer> {
     const nodes = request.nodes.map((node) => ({ ...node, server: node.server && this.#dialed(node.server) }));
-    const tryAgent = (agent: string) => pollRoute(agent, this.#settings, { ...this.#report, isTrial: true });
-    const pooler = {
-      directory: this.#directory,
-      port: this.#settings.port,
-      access: this.#proxy.primaryAccess,
-      tryAgent,
-    };
-    const [answer, ofProxy] = await Promise.all([checkPooler(pooler, { ...request, nodes }), this.#proxy.problems()]);
+    const [answer, ofProxy] = await Promise.all([
+      this.#checker.check({ ...request, nodes }, this.#proxy.primaryAccess),
+      this.#proxy.problems(),
+    ]);
     // The primary address is closed too if the primary keeps this host out.
     const isKeptOut = answer.problems.some(({ level, successor }) => level === "error" && successor === undefined);
     return { ...answer, problems: [...answer.problems, ...(isKeptOut ? [] : ofProxy), ...this.#programs.problems()] };

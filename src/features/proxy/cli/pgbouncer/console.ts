@@ -18,6 +18,8 @@ export type Database = { readonly name: string } & Readonly<
   Partial<Record<"pool_size" | "reserve_pool" | "reserve_pool_size" | "max_connections", string | number>>
 >;
 
+export type ServerConnection = Readonly<Record<"database" | "user" | "connect_time" | "request_time", string>>;
+
 export function serverCount({ sv_active, sv_idle, sv_used, sv_tested }: Pool): number {
   return Number(sv_active) + Number(sv_idle) + Number(sv_used) + Number(sv_tested);
 }
@@ -133,6 +135,10 @@ export class AdminConsole {
 
   async settings(column: "value" | "default" = "value"): Promise<Record<string, string>> {
     return Object.fromEntries((await this.#query("SHOW CONFIG")).rows.map((row) => [row.key, row[column] ?? ""]));
+  }
+
+  async servers(): Promise<ServerConnection[]> {
+    return (await this.#query("SHOW SERVERS")).rows;
   }
 
   /** The databases that lead to this server under their own names. local.ini may define others. */

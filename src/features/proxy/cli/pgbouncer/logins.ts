@@ -10,7 +10,19 @@ import type { Login, ServerAddress } from "../../state/route.js";
 import { poolerMethods } from "../../state/rules.js";
 import { authQuery, lookupPassword } from "../directory/files.js";
 
+export interface Lookup {
+  /** The SCRAM secret of each role, or null for one that cannot log in. */
+  readonly secrets: ReadonlyMap<string, string | null>;
+  /** The logins that the database would refuse after it has accepted the password. */
+  readonly barred: readonly Login[];
+}
+
 const limitMs = 3000;
+
+const barredSql = `SELECT datname AS database, rolname AS "user"
+  FROM unnest($1::text[], $2::text[]) login (database, role)
+  JOIN pg_database d ON datname = login.database JOIN pg_roles r ON rolname = login.role
+ WHERE NOT (datallowconn AND has_database_privilege(r.oid, d.oid, 'CONNECT'))`;
 
 export class TrialLogins {
   /** Null if the pooler has copies of the passwords. */
@@ -56,9 +68,22 @@ export class TrialLogins {
     }
   }
 
-  /** Logs in as the lookup role, and runs PgBouncer's query. @throws LoginError */
-  async lookUp(server: ServerAddress, login: Login): Promise<void> {
-    await this.#connect(server, login, this.#password, (client) => client.query(authQuery, [login.user]));
+  /**
+   * Logs in to `database` as the lookup role, and asks about `logins`.
+   * @throws LoginError
+   */
+  lookUp(server: ServerAddress, database: string, logins: readonly Login[]): Promise<Lookup> {
+    return this.#connect(server, { database, user: this.lookupRole ?? "" }, this.#password, async (client) => {
+      const secrets = new Map<string, string | null>();
+      const roles = logins.map(({ user }) => user);
+      for (const role of new Set(roles))
+        secrets.set(role, (await client.query(authQuery, [role])).rows[0]?.secret ?? null);
+      // A hardened database may hide these catalogs, which PgBouncer does not need.
+      const barred = await client
+        .query<Login>(barredSql, [logins.map((login) => login.database), roles])
+        .catch(() => null);
+      return { secrets, barred: barred?.rows ?? [] };
+    });
   }
 
   #connect<T>(

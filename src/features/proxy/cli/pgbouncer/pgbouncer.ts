@@ -15,7 +15,7 @@ import { poolerHba } from "../directory/hba.js";
 import { Renewals } from "../directory/renewals.js";
 import { Pinger } from "../nodes/ping.js";
 import { Watchdog } from "../processes/watchdog.js";
-import { AdminConsole, serverCount } from "./console.js";
+import { AdminConsole, type Pool, serverCount } from "./console.js";
 import { hasNoServer, WaitingClients } from "./waiting-clients.js";
 
 /** How long a pause waits for server logins before it aborts them. */
@@ -58,6 +58,11 @@ export class Pooler {
   /** PgBouncer's unit writes the file too. */
   get #target(): string | null {
     return readFileIfThere(this.#paths.primary);
+  }
+
+  /** As last seen while serving. */
+  get pools(): readonly Pool[] {
+    return this.#waitingClients.pools;
   }
 
   /**
@@ -115,7 +120,7 @@ export class Pooler {
     }
     if (this.#state === "serving" && !paused && !hasMoved && !this.#mustReload) {
       await this.#waitingClients.check(performance.now());
-      const isQuiet = this.#waitingClients.pools.every((pool) => Number(pool.sv_login) === 0);
+      const isQuiet = this.pools.every((pool) => Number(pool.sv_login) === 0);
       if (this.#mayRememberFence && goal.isConfirmed && isQuiet) this.#mustReload = true;
       return "serving";
     }
@@ -171,8 +176,10 @@ export class Pooler {
     if (this.#target === noPrimaryIni) return true;
     const target = paused || isConfirmed || hasMoved ? null : parsePrimaryIni(this.#target);
     this.#pinger = target && (this.#pinger ?? new Pinger(target));
-    const { pools } = this.#waitingClients;
-    const result = await this.#pinger?.poll(pools.some(hasNoServer), pools.find(serverCount) ?? pools[0]);
+    const result = await this.#pinger?.poll(
+      this.pools.some(hasNoServer),
+      this.pools.find(serverCount) ?? this.pools[0],
+    );
     return result === "down" || (result === "silent" && isHoldOver === true);
   }
 

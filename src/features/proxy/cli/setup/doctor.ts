@@ -5,7 +5,7 @@ import { bracketed } from "../../../../control/api/view.js";
 import type { Finding } from "../../../../control/values/findings.js";
 import type { PoolerProblem } from "../../state/route.js";
 import { checkOwnAddresses, findMoveOptions } from "../controller/address-check.js";
-import { checkPooler } from "../controller/checker.js";
+import { Checker } from "../controller/checker.js";
 import { proxyDirectory } from "../directory/default.js";
 import { type ControllerSettings, poolerName, readControllerSettings } from "../directory/files.js";
 import { installedDirectories } from "../directory/installed.js";
@@ -70,6 +70,6 @@ async function findProblems(
     nodes: [{ name: primary.name, agent: null, server: primary }],
     databases: [settings.login?.dbname ?? "postgres"],
   };
-  const pooler = { directory, port: controller.port, access: routes.primaryAccess, tryAgent: async () => undefined };
-  return (await checkPooler(pooler, request)).problems;
+  return (await new Checker(directory, controller.port, async () => undefined).check(request, routes.primaryAccess))
+    .problems;
 }
