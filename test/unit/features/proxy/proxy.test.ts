@@ -54,9 +54,14 @@ function routesWith(rules: Record<string, readonly string[]>): ProxyRoutes {
   return routes;
 }
 
-test("a proxy reports that it lacks the access rules until any node has sent them", () => {
-  assert.match(routesWith({}).problem?.problem ?? "", /has not received the access rules/);
-  assert.equal(routesWith({ b: ["host all all all"] }).problem, undefined);
+test("a proxy on loopback reports only a node that lacks the primary's rule for its host", () => {
+  const problems = (a: string, b: string) =>
+    routesWith({ a: [`host app app ${a}`], b: [`host app app ${b}`] }).problems({
+      ...defaultProxySettings,
+      bind: "127.0.0.1,::1",
+    });
+  assert.deepEqual([problems("all", "10.0.0.0/24"), problems("192.168.0.1/32", "192.168.0.1/32")], [[], []]);
+  assert.match(problems("all", "192.168.0.1/32")[0]?.problem ?? "", /could not use node "b", .* from 10.0.0.2/);
 });
 
 test("a local proxy admits its containers exactly when it admits its own host, which ident rules out", () => {

@@ -118,10 +118,10 @@ export class ProxyController {
     const { pooledPort } = this.#options;
     if (this.#settings === null) return [];
     if (this.#failure === null) {
-      const known = this.#routes.problem;
+      const known = this.#routes.problems(this.#settings);
       const fix = `Run "pg_replica proxy setup" on its host, and see the log of pg_replica-haproxy-${pooledPort}.`;
-      const closed = await checkOwnAddresses(this.#settings, known?.fix ?? fix);
-      return known === undefined ? closed : [...closed, known];
+      const closed = await checkOwnAddresses(this.#settings, known[0]?.fix ?? fix);
+      return [...closed, ...known];
     }
     const problem = `cannot control HAProxy, which serves its primary and read addresses: ${this.#failure}`;
     return [{ level: "error", problem, fix: `See "systemctl status pg_replica-haproxy-${pooledPort}" on its host.` }];

@@ -1,5 +1,12 @@
 /** Turns the agents' routes into a goal for HAProxy. */
-import { clientVerdicts, type Destination, ownHost, type Verdict } from "../../state/admission.js";
+import {
+  admitsApplications,
+  clientVerdicts,
+  type Destination,
+  ownHost,
+  rulesByAddress,
+  type Verdict,
+} from "../../state/admission.js";
 import { isLeftOut, type PrimaryAccess } from "../../state/lockouts.js";
 import { mayRevoke, withMembers } from "../../state/resolved-rules.js";
 import type { PoolerProblem, Route, RouteRule, ServerAddress } from "../../state/route.js";
@@ -105,16 +112,28 @@ export class ProxyRoutes {
     return { held, routing };
   }
 
-  /** Says why HAProxy cannot serve yet. Each node reports what its own rules do to the clients. */
-  get problem(): PoolerProblem | undefined {
+  /** Each node reports what its own rules do to the clients from other hosts. */
+  problems(settings: ProxySettings): PoolerProblem[] {
     const primary = this.#primary;
-    if (primary === null || this.#destinations([primary]).length > 0) return undefined;
-    if (this.#addresses.of(primary) === undefined) {
-      const problem = `cannot find the primary's host "${primary.host}"`;
-      return { level: "warning", problem, fix: "Check DNS and the routes on its host." };
-    }
-    const problem = "has not received the access rules, so HAProxy may refuse all clients";
-    return { level: "warning", problem, fix: "Upgrade every node, and correct any error in pg_hba.conf." };
+    if (primary === null) return [];
+    const warning = (problem: string, fix: string) => [{ level: "warning" as const, problem, fix }];
+    if (this.#addresses.of(primary) === undefined)
+      return warning(`cannot find the primary's host "${primary.host}"`, "Check DNS and the routes on its host.");
+    if (this.#destinations([primary]).length === 0)
+      return warning(
+        "has not received the access rules, so HAProxy may refuse all clients",
+        "Upgrade every node, and correct any error in pg_hba.conf.",
+      );
+    const admits = (server: ServerAddress) =>
+      this.#destinations([server]).every(({ rules, source }) => admitsApplications(rulesByAddress(rules)(source)));
+    // Only a difference between the nodes is certain, because the network may translate this host's address.
+    const closed = isLocalProxy(settings) && admits(primary) ? this.#servers.filter((server) => !admits(server)) : [];
+    return closed.flatMap(({ name }) =>
+      warning(
+        `could not use node "${name}", where no rule admits an application from ${this.sources[name]}`,
+        'Admit the applications on all nodes with "pg_replica config allow".',
+      ),
+    );
   }
 
   #decide(listener: Listener, servers: readonly ServerAddress[], settings: ProxySettings): readonly Verdict[] | null {
