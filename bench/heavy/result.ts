@@ -43,7 +43,7 @@ export interface HeavyResult extends Measured {
   readonly loadBefore: readonly number[];
 }
 
-export interface Verdict {
+export interface TargetVerdict {
   readonly name: string;
   readonly measured: string;
   readonly stock?: string;
@@ -59,7 +59,7 @@ const mostCpuPercent = 5;
 
 export const inSeconds = (ms: number) => `${(ms / 1000).toFixed(1)} s`;
 
-export function verdictsOf({ writes, operations, blocks, configRefusal, agentCpuPercent }: Measured): Verdict[] {
+export function verdictsOf({ writes, operations, blocks, configRefusal, agentCpuPercent }: Measured): TargetVerdict[] {
   return [
     ...(writes === undefined ? [] : [judgeWrites(writes)]),
     ...operations.map(judgeOperation),
@@ -69,7 +69,7 @@ export function verdictsOf({ writes, operations, blocks, configRefusal, agentCpu
   ];
 }
 
-function judgeWrites({ seconds, longestCheckpointMs, failovers, lapses, clientErrors }: Writes): Verdict {
+function judgeWrites({ seconds, longestCheckpointMs, failovers, lapses, clientErrors }: Writes): TargetVerdict {
   return {
     name: `${seconds} s of writes, with checkpoints of up to ${inSeconds(longestCheckpointMs)}`,
     measured: `${failovers} failovers, ${lapses} lapses, ${clientErrors.length} client errors`,
@@ -78,7 +78,7 @@ function judgeWrites({ seconds, longestCheckpointMs, failovers, lapses, clientEr
   };
 }
 
-function judgeOperation(result: OperationResult): Verdict {
+function judgeOperation(result: OperationResult): TargetVerdict {
   const limitMs = factor * result.stockMs + allowanceMs;
   const common = { name: result.name, stock: inSeconds(result.stockMs), target: inSeconds(limitMs) };
   if (result.kind === "failed") return { ...common, measured: "failed", isMet: false };
@@ -86,7 +86,7 @@ function judgeOperation(result: OperationResult): Verdict {
   return { ...common, measured: inSeconds(result.managedMs), ratio, isMet: result.managedMs <= limitMs };
 }
 
-function judgeBlock({ cpuMs, during }: Block): Verdict {
+function judgeBlock({ cpuMs, during }: Block): TargetVerdict {
   return {
     name: "the agent's longest block, in CPU time",
     measured: `${cpuMs} ms (${during})`,
@@ -95,13 +95,13 @@ function judgeBlock({ cpuMs, during }: Block): Verdict {
   };
 }
 
-function judgeCpu(percent: number): Verdict {
+function judgeCpu(percent: number): TargetVerdict {
   const name = "the agent's share of a core";
   return { name, measured: `${percent} %`, target: `${mostCpuPercent} %`, isMet: percent < mostCpuPercent };
 }
 
 /** A table with a head row. */
-export function rowsOf(verdicts: readonly Verdict[]): string[][] {
+export function rowsOf(verdicts: readonly TargetVerdict[]): string[][] {
   const rows = verdicts.map(({ name, measured, stock = "", ratio = "", target, isMet }) => [
     name,
     measured,

@@ -20,7 +20,7 @@ export interface Destination {
 }
 
 /** Applies to the addresses of `network` that are in no narrower verdict's network. */
-export type Verdict = { readonly network: string } & Outcome;
+export type AdmissionVerdict = { readonly network: string } & Outcome;
 
 type Outcome =
   | { readonly kind: "admitted" }
@@ -84,7 +84,7 @@ export function ownHost(isLocal: boolean): string[] {
 export function clientVerdicts(
   destinations: readonly Destination[],
   { admit, isLocal }: Pick<ProxyAccess, "admit" | "isLocal">,
-): Verdict[] {
+): AdmissionVerdict[] {
   const named = destinations.flatMap(({ rules, source }) => [
     source,
     ...(isLocal ? [] : rules.map(({ address }) => address)),
@@ -93,7 +93,7 @@ export function clientVerdicts(
   const judges = destinations.map((destination) => judgeFor(destination, isLocal));
   return [...new Set(toBits(["0.0.0.0/0", "::/0", ...named, ...ownHost(isLocal), ...admit]))]
     .sort((a, b) => b.length - a.length || (a < b ? -1 : 1))
-    .map((bits): Verdict => {
+    .map((bits): AdmissionVerdict => {
       const network = formatNetwork(bits);
       const isChosen = chosen.some((one) => bits.startsWith(one));
       if (isChosen && !isLocal) return { network, kind: "admitted" };

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { tcpTimeouts } from "../../../../cli/routing/timeouts.js";
 import { bracketed } from "../../../../control/api/view.js";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
-import { ownHost, type Verdict } from "../../state/admission.js";
+import { type AdmissionVerdict, ownHost } from "../../state/admission.js";
 import { holdLimitMs } from "../../state/route.js";
 import { writeIfChanged } from "./files.js";
 import { awaitingRules } from "./hba.js";
@@ -33,7 +33,7 @@ export interface Routing {
   /** The servers that get new sessions. */
   readonly targets: Readonly<Record<Listener, readonly string[]>>;
   /** Null keeps those that HAProxy has. */
-  readonly verdicts: Readonly<Record<Listener, readonly Verdict[] | null>>;
+  readonly verdicts: Readonly<Record<Listener, readonly AdmissionVerdict[] | null>>;
 }
 
 export const closedRouting: Routing = {

@@ -2,7 +2,7 @@
 import { connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { bracketed } from "../../../../control/api/view.js";
-import type { Verdict } from "../../state/admission.js";
+import type { AdmissionVerdict } from "../../state/admission.js";
 import { digest, haproxyPaths, type Listener, type Routing, waitingServer } from "../directory/haproxy-files.js";
 
 const answerTimeoutMs = 2000;
@@ -24,7 +24,7 @@ export class HaproxyConsole {
   }
 
   /** Replaces all verdicts in one step. */
-  async setVerdicts(listener: Listener, verdicts: readonly Verdict[]): Promise<void> {
+  async setVerdicts(listener: Listener, verdicts: readonly AdmissionVerdict[]): Promise<void> {
     const map = this.#paths.clients(listener);
     const version = /created: (\d+)/.exec(await ask(this.#paths.worker, `prepare map ${map}`))?.[1];
     if (version === undefined) throw new Error(`it has not loaded "${map}"`);

@@ -1,11 +1,11 @@
 /** Turns the agents' routes into a goal for HAProxy. */
 import {
+  type AdmissionVerdict,
   admitsApplications,
   clientVerdicts,
   type Destination,
   ownHost,
   rulesByAddress,
-  type Verdict,
 } from "../../state/admission.js";
 import { isLeftOut, type PrimaryAccess } from "../../state/lockouts.js";
 import { mayRevoke, withMembers } from "../../state/resolved-rules.js";
@@ -19,7 +19,7 @@ export class ProxyRoutes {
   readonly #addresses: Pick<NodeAddresses, "of">;
   /** The last rules of each node. They outlast a restart of its agent. */
   readonly #rules = new Map<string, readonly RouteRule[]>();
-  readonly #verdicts = new Map<Listener, { readonly input: string; readonly verdicts: readonly Verdict[] }>();
+  readonly #verdicts = new Map<Listener, { readonly input: string; readonly verdicts: readonly AdmissionVerdict[] }>();
   #servers: readonly ServerAddress[] = [];
   #primary: ServerAddress | null = null;
   #isBeforeRules = false;
@@ -136,7 +136,11 @@ export class ProxyRoutes {
     );
   }
 
-  #decide(listener: Listener, servers: readonly ServerAddress[], settings: ProxySettings): readonly Verdict[] | null {
+  #decide(
+    listener: Listener,
+    servers: readonly ServerAddress[],
+    settings: ProxySettings,
+  ): readonly AdmissionVerdict[] | null {
     const destinations = this.#destinations(servers);
     if (destinations.length === 0) return null;
     const policy = { admit: admittedNetworks(settings), isLocal: isLocalProxy(settings) };
