@@ -58,6 +58,15 @@ describe("a complete release", { skip: containerProblem }, () => {
     );
   });
 
+  it("without --cluster, package.sh builds the files that it built in 0.7.0", async () => {
+    const runtime = process.env.PG_REPLICA_DRILL_NODE;
+    const names = await execute(
+      shell(`output=$(mktemp -d); trap 'rm -r "$output"' EXIT
+        scripts/package.sh --fast --output "$output" ${runtime ? `--runtime '${runtime}'` : ""} | sed 's|.*/||'`),
+    );
+    assert.match(names, /^postgresql-\d+-pg-replica_[\d.]+-1_\w+\.deb\npg_replica_\d+-[\d.]+-1\.\w+\.rpm$/);
+  });
+
   it("an upgrade to Debian 13 replaces the proxy's package, and PostgreSQL 15 still gets updates", async (t) => {
     const machine = new Machine(await freshImage(debian12));
     t.after(() => machine.destroy());
