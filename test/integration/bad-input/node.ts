@@ -139,7 +139,7 @@ function runs(pid: number): boolean {
 }
 
 /** Every start changes these files. */
-const traces = ["lock", "last-start", "spare"];
+const traces = ["lock", "last-start", "own-checkpoint", "spare"];
 
 /** Every file with its mode, owner and contents; a missing directory has none. */
 export function listing(directory: string, except = (path: string) => traces.includes(path)): string[] {
