@@ -102,6 +102,12 @@ export class ProxyController {
 
   /** Resolves after a pass that starts after this call. Never rejects. */
   readonly converge = new Queue().coalesce(async () => {
+    try {
+      // With the settings from before a `proxy setup`, the pass would refuse the clients that the command has just admitted.
+      this.#settings = readProxySettings(this.#options.directory) ?? this.#settings;
+    } catch {
+      // `readFiles` reports an invalid file.
+    }
     const goal = this.#settings && this.#goal(this.#settings);
     if (goal === null) return;
     const failure = await this.#haproxy.converge(goal).then(() => null, describeError);
