@@ -51,9 +51,8 @@ withMachines("the proxies on an application's host", () => {
       const error = await staging.run(askServer(atPort.replace("10.88.0.1", web.address)), refused);
       assert.match(error, /closed the connection|Connection reset|login rejected/);
     }
-    const listed = await production.run("pg_replica list");
-    assert.match(listed, /127\.0\.0\.1 on web/);
-    assert.doesNotMatch(listed, /machine is lost/);
+    await production.waitForCommand("pg_replica list", /127\.0\.0\.1 on web/);
+    assert.doesNotMatch(await production.run("pg_replica list"), /machine is lost/);
   });
 
   test("another cluster's token is refused, and its advice starts a second proxy", async () => {
