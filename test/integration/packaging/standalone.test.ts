@@ -6,6 +6,7 @@ import {
   chmodSync,
   existsSync,
   mkdirSync,
+  readdirSync,
   readFileSync,
   readlinkSync,
   rmSync,
@@ -40,8 +41,8 @@ after(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-test("install-standalone installs one program, and no script", { skip }, () => {
-  assert(!existsSync(join(root, pgConfig("--sharedir"), "pg_replica")));
+test("install-standalone installs one program, and no JavaScript", { skip }, () => {
+  assert.deepEqual(readdirSync(join(root, pgConfig("--sharedir"), "pg_replica")), ["move-functions.sh"]);
   assert(existsSync(join(root, pgConfig("--pkglibdir"), "pg_replica.so")));
   const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
   const reported = execFileSync(program, ["--version"], { encoding: "utf8", env: { PATH: "/nowhere" } });
