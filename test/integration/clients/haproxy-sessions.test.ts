@@ -9,6 +9,7 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
 import { haproxyArguments, writeProxySettings } from "../../../src/features/proxy/cli/directory/haproxy-files.js";
+import { clearPendingChanges, savePendingChanges } from "../../../src/features/proxy/cli/directory/pending-changes.js";
 import { defaultProxySettings } from "../../../src/features/proxy/cli/directory/settings.js";
 import { Haproxy, type HaproxyGoal } from "../../../src/features/proxy/cli/haproxy/haproxy.js";
 import { LostServers } from "../../../src/features/proxy/cli/nodes/lost-servers.js";
@@ -206,6 +207,18 @@ test("a pass that began before proxy setup changed a port does not bring the for
   const { server } = await open(primaryPort);
   await haproxy.converge(goal("a", "c"));
   assert.equal(await server, "a");
+});
+
+test("HAProxy is not reloaded for new listeners while proxy setup is about to restart it", async (context) => {
+  const { haproxy, goal, settings, directory, reloads } = await startProxy(context);
+  const [primaryPort = 0] = await freePorts(1);
+  savePendingChanges(directory, { haproxy: "restart" });
+  writeProxySettings(directory, { ...settings, primaryPort });
+  await haproxy.converge(goal("a", "b"));
+  assert.equal(reloads(), 0);
+  clearPendingChanges(directory);
+  await haproxy.converge(goal("a", "c"));
+  assert.equal(reloads(), 1);
 });
 
 test("a server counts as lost after more than 10 s without a connection, and until the next one", async () => {

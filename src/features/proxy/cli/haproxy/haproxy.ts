@@ -9,6 +9,7 @@ import {
   saveConfig,
   saveVerdicts,
 } from "../directory/haproxy-files.js";
+import { readPendingChanges } from "../directory/pending-changes.js";
 import { tryConnect } from "../nodes/lost-servers.js";
 import { runsReplacedProgram } from "../processes/replaced.js";
 import { HaproxyConsole } from "./console.js";
@@ -70,7 +71,9 @@ export class Haproxy {
       saveVerdicts(this.#directory, goal.routing.verdicts);
       revision = saveConfig(this.#directory);
     }
-    if (revision !== null && worker.revision !== revision)
+    // `proxy setup` restarts HAProxy for new listeners. HAProxy would lose that SIGTERM in the middle of a reload.
+    const isOutdated = revision !== null && worker.revision !== revision;
+    if (isOutdated && readPendingChanges(this.#directory).haproxy !== "restart")
       await this.#reload(goal, worker.pid, "its configuration has changed");
     else if (runsReplacedProgram(worker.pid))
       await this.#reload(goal, worker.pid, "its program or one of its libraries was replaced");
