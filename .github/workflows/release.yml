@@ -41,7 +41,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [core, share 1, share 2, share 3, share 4]
+        part: [core, share 1, share 2, share 3, share 4, share 5]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
