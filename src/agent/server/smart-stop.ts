@@ -56,9 +56,10 @@ export class SmartStop {
   async #endWhenAlone(): Promise<void> {
     const { log, isStopping } = this.#options;
     if (!(await isStopping())) return;
+    // postmaster.pid does not show the mode. Only a server in a smart shutdown still answers.
+    this.#hasClients = (await this.#options.countClients()) > 0;
+    if (!this.#hasClients) return this.#options.stopFast();
     if (!this.#isNoticed) log.info("smart shutdown requested; waiting for all clients to disconnect");
     this.#isNoticed = true;
-    this.#hasClients = (await this.#options.countClients()) > 0;
-    if (!this.#hasClients) this.#options.stopFast();
   }
 }
