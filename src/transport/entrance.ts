@@ -100,7 +100,7 @@ export class Entrance {
     );
     server.on("tlsClientError", (error, socket) => {
       const isClosed = "code" in error && error.code === "ECONNRESET";
-      const cause = isClosed ? "it closed the connection, possibly because it has another CA" : describeError(error);
+      const cause = isClosed ? "it closed the connection" : describeError(error);
       onTlsProblem(socket.remoteAddress ?? "an unknown address", cause);
       socket.destroy();
     });

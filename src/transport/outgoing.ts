@@ -39,7 +39,7 @@ const silentErrors = new Set([
 ]);
 
 const hungUp =
-  "closed the connection during the handshake, probably because of a different secret, version or TLS setting (see its log)";
+  "closed the connection during the handshake (its log says whether it has rejected this node's secret, version or TLS setting)";
 
 /** Explains why there is no link. In the text, "it" is the peer. */
 function describeFailure(ending: Ending, opened: boolean, wasEstablished: boolean): string {

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
+import { connect } from "node:net";
 import { it, type TestContext } from "node:test";
 import { connect as connectTls } from "node:tls";
 import { keyDigest, presented } from "../../../src/transport/credentials.js";
@@ -43,6 +44,15 @@ it("members with certificates of the cluster's CA connect, others and plain ones
     () => plain.problems.length > 0 && stranger.problems.length > 0,
   );
   assert.deepEqual([...plain.transport.connected(), ...stranger.transport.connected()], []);
+});
+
+it("a peer that hangs up during the handshake is not suspected of having another CA", async (t) => {
+  const a = await startNode(t, 1, { tls: authority(t).issue("DNS:n1") });
+  // The beginning of a TLS record, as from a peer that has given up on a stalled agent.
+  const socket = connect(a.port, "127.0.0.1").end(Buffer.concat([Buffer.from([22, 3, 1, 2, 0]), Buffer.alloc(64)]));
+  t.after(() => socket.destroy());
+  await waitForTransport("the report", () => a.problems.length > 0);
+  assert.match(a.problems.join(), /failed the TLS handshake: it closed the connection$/);
 });
 
 it("a certificate of the CA authenticates only the node that it names, on both sides", async (t) => {
