@@ -166,7 +166,11 @@ function viewOf(context: CommandContext, { id }: Member) {
 
 function refuseIf({ name }: Member, finding: Finding | undefined, alternative = ""): void {
   if (finding === undefined) return;
-  throw new CommandError("not-ready", `node "${name}" ${describeFinding(finding)}`, `${finding.fix}${alternative}`);
+  // The caller may be an HTTP client, which is never shown an access rule.
+  const { problem, publicProblem, fix } = finding;
+  const details = publicProblem === undefined ? "" : 'Run "pg_replica doctor" for the details. ';
+  const message = `node "${name}" ${describeFinding({ ...finding, problem: publicProblem ?? problem })}`;
+  throw new CommandError("not-ready", message, `${details}${fix}${alternative}`);
 }
 
 // A planned switchover to a node that sorts text differently needs the operator's consent.

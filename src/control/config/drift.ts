@@ -1,4 +1,4 @@
-/** Compares a standby's configuration with the primary's. Findings name parameters and lines, but no values. */
+/** Compares a standby's configuration with the primary's. Findings name parameters and rules, but no values or options. */
 
 import { isLoopback, networkBits, networkContains } from "../hba/network.js";
 import { RuleIndex } from "../hba/rule-index.js";
@@ -43,17 +43,13 @@ export function findDrift(
     const fix = 'Set them with "pg_replica config set", adding --node for an intended difference.';
     findings.push(warning("drift", "parameters", `parameters differ from ${other}: ${abbreviate(names)}`, fix));
   }
-  const fix =
-    'Move the rules into the cluster configuration with "pg_replica config allow" or "config edit", or correct the file and reload.';
   const closed = lostRules(primary, own);
   if (closed.length > 0) {
-    const problem = `pg_hba.conf rejects clients that ${other} admits in its ${lines(closed)}`;
-    const finding = warning("drift", "hba_file", problem, fix);
+    const finding = ruleFinding(`pg_hba.conf rejects clients that ${other} admits`, ` with ${nameRules(closed)}`);
     findings.push(isElectable ? { ...finding, level: "error", blocks: ["switchover"] } : finding);
   } else {
     const difference = describeRules(sharedRules(own), sharedRules(primary));
-    if (difference !== null)
-      findings.push(warning("drift", "hba_file", `pg_hba.conf differs from ${other}: ${difference}`, fix));
+    if (difference !== null) findings.push(ruleFinding(`pg_hba.conf differs from ${other}`, `: ${difference}`));
   }
   if (own.identDigest !== primary.identDigest) {
     const advice =
@@ -70,9 +66,20 @@ function differingParameters(a: ConfigProfile, b: ConfigProfile): string[] {
     .sort();
 }
 
-function lines(rules: readonly HbaRule[]): string {
-  const numbers = [...new Set(rules.map(({ line }) => line))];
-  return `${numbers.length === 1 ? "line" : "lines"} ${abbreviate(numbers)}`;
+/** @param rules completes the problem for readers who may see the access rules */
+function ruleFinding(publicProblem: string, rules: string): Finding {
+  const fix =
+    'Move the rules into the cluster configuration with "pg_replica config allow" or "config edit", or correct the file and reload.';
+  return { ...warning("drift", "hba_file", publicProblem + rules, fix), publicProblem };
+}
+
+/** Leaves out the options, which can describe an authentication server. */
+function nameRules(rules: readonly HbaRule[]): string {
+  const named = rules.map(({ line, type, databases, users, address, method, options }) => {
+    const fields = [type, databases.join(), users.join(), address, method, options.length > 0 ? "..." : ""];
+    return `"${fields.filter((field) => field !== "").join(" ")}" (line ${line})`;
+  });
+  return `the ${named.length === 1 ? "rule" : "rules"} ${abbreviate(named)}`;
 }
 
 /** By content, in order. A repeated rule has no effect. */
@@ -86,7 +93,7 @@ function describeRules(own: Map<string, HbaRule>, primary: Map<string, HbaRule>)
   if ([...own.keys()].join() === [...primary.keys()].join()) return null;
   const only = (here: typeof own, there: typeof own, who: string) => {
     const rules = [...here].flatMap(([key, rule]) => (there.has(key) ? [] : [rule]));
-    return rules.length === 0 ? [] : [`only ${who} has its ${lines(rules)}`];
+    return rules.length === 0 ? [] : [`only ${who} has ${nameRules(rules)}`];
   };
   const parts = [...only(primary, own, "the primary"), ...only(own, primary, "this node")];
   return parts.join(", and ") || "the rules are in another order";

@@ -118,6 +118,15 @@ describe("a switchover to b", () => {
     findings: { a: [{ ...blocking("switchover"), check: "pooler", ...(peer && { peer }) }] },
   });
   testCases({ target: "b" }, [
+    [
+      "if b lacks an access rule, which is not quoted",
+      {
+        findings: {
+          b: [{ ...blocking("switchover"), problem: "it lacks host all all", publicProblem: "it lacks a rule" }],
+        },
+      },
+      /would lock clients out as the primary: it lacks a rule/,
+    ],
     ["if a pooler can follow to no node", pooler(), /"b" would lose clients/],
     ["if a pooler cannot log in to b", pooler(2), /"b" would lose clients/],
     ["if a pooler cannot log in to another standby", pooler(3), null],

@@ -180,3 +180,22 @@ test("different rules block a switchover only if a client would be rejected", ()
   assert.equal(levels(`host all all all reject; ${app}`, app), "error");
   assert.equal(levels("host all all all reject", `host all all all reject; ${app}`), "warning");
 });
+
+test("a difference in pg_hba.conf names the rules, but not to the public, and without their options", () => {
+  const profile = (text: string, options: string[] = []): ConfigProfile => ({
+    parameters: {},
+    exempt: [],
+    identDigest: "",
+    hba: rules(text).map((rule, index) => ({ ...rule, line: 12 + index, options, isOwn: false })),
+  });
+  const app = "host app app 10.1.0.0/24 md5";
+  const [extra] = findDrift(profile(`${app}; host sales bob 10.2.0.0/16 md5`), profile(app), "a", true);
+  assert.equal(extra?.publicProblem, 'pg_hba.conf differs from the primary "a"');
+  assert.equal(
+    extra.problem,
+    `${extra.publicProblem}: only this node has the rule "host sales bob 10.2.0.0/16 md5" (line 13)`,
+  );
+  const [lost] = findDrift(profile(app), profile("host hr all all ldap", ["ldapserver=inner"]), "a", true);
+  assert.equal(lost?.publicProblem, 'pg_hba.conf rejects clients that the primary "a" admits');
+  assert.equal(lost.problem, `${lost.publicProblem} with the rule "host hr all all ldap ..." (line 12)`);
+});

@@ -49,7 +49,10 @@ test("the work of comparing two nodes' rules grows only linearly with their numb
     );
     const profile = { parameters: null, exempt: [], identDigest: "", hba: rules };
     const [finding] = findDrift({ ...profile, hba: rules.slice(0, -1) }, profile, "a", true);
-    assert.match(finding?.problem ?? "", /rejects clients that the primary "a" admits in its line 1000$/);
+    assert.match(
+      finding?.problem ?? "",
+      /rejects clients that the primary "a" admits with the rule "host .+" \(line 1000\)$/,
+    );
     assert(count.reads < 100 * rules.length, `${count.reads} reads`);
   }
 });
