@@ -21,6 +21,7 @@ import { CliError, type ExitCode, exitCodes, hintOf } from "../errors.js";
 import { splitHostPort } from "./address.js";
 import { answerTimeoutMs, askSocket, misunderstood, noAgentRuns, parseAnswer } from "./agent-socket.js";
 import { type CredentialFlags, readCredentials, unreadable } from "./credentials.js";
+import { awaitServerStart, type PidFile, parsePidFile, serverStartLimits } from "./starting-server.js";
 
 export interface TargetOptions extends CredentialFlags {
   readonly pgdata?: string | undefined;
@@ -143,47 +144,52 @@ async function findSocket(pgdata: string | undefined): Promise<string> {
   return onlySocket(defaultSocketDirectory);
 }
 
-/** Lines 3 to 5 of postmaster.pid hold the start time, the port and the first socket directory. */
 async function socketOfServer(pgdata: string): Promise<string> {
-  const file = join(pgdata, "postmaster.pid");
-  let text: string;
-  try {
-    text = await readText(file);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") {
-      await requireDirectory(pgdata);
-      const voteOnly = await voteOnlySocket(join(pgdata, "pg_replica"));
-      if (voteOnly !== null) return voteOnly;
-      const isDataDirectory = ["PG_VERSION", "pg_replica"].some((name) => existsSync(join(pgdata, name)));
-      throw new CliError(
-        "not-running",
-        `no PostgreSQL server is running in ${pgdata}`,
-        isDataDirectory
-          ? "Start it, or ask another node with --host HOST:RAFTPORT."
-          : "This is not a data directory. Check -D and PGDATA.",
-        exitCodes.failed,
-      );
-    }
-    return unreadable(error, file, "-D, and run this as the server's user");
+  let file = await readPidFile(pgdata);
+  if (file.kind === "missing") await requireDirectory(pgdata);
+  const isIncomplete = file.kind === "incomplete";
+  if (isIncomplete || file.kind === "missing") {
+    const voteOnly = await voteOnlySocket(join(pgdata, "pg_replica"));
+    if (voteOnly !== null) return voteOnly;
   }
-  const lines = text.split("\n");
-  const port = Number(lines[3]);
-  const directory = lines[4]?.trim() ?? "";
-  if (!Number.isInteger(port) || port < 1 || directory === "") {
-    throw new CliError(
-      "no-socket",
-      `file "${file}" does not contain a port and a socket directory`,
-      "Try again if the server is starting. Otherwise set unix_socket_directories.",
-      exitCodes.failed,
-    );
+  if (isIncomplete) {
+    const { isServerRunning } = await import("../../postgres/server/postmaster.js");
+    file = await awaitServerStart({ readPidFile: () => readPidFile(pgdata), isRunning: () => isServerRunning(pgdata) });
   }
-  const path = join(directory, `.s.pg_replica.${port}`);
-  await waitForNewAgent(path, Number(lines[2]) * 1000);
+  if (file.kind !== "listening") throw whyNoSocket(pgdata, file.kind);
+  const path = join(file.socketDirectory, `.s.pg_replica.${file.port}`);
+  await waitForNewAgent(path, file.startedAtMs, isIncomplete ? Date.now() : file.startedAtMs);
   return path;
 }
 
-/** A service manager reports that the server has started a moment before its agent accepts commands. */
-async function waitForNewAgent(path: string, serverStartMs: number): Promise<void> {
+async function readPidFile(pgdata: string): Promise<PidFile> {
+  const file = join(pgdata, "postmaster.pid");
+  const text = await readText(file).catch((error: unknown) =>
+    errorCode(error) === "ENOENT" ? null : unreadable(error, file, "-D, and run this as the server's user"),
+  );
+  return parsePidFile(text);
+}
+
+function whyNoSocket(pgdata: string, kind: Exclude<PidFile["kind"], "listening">): CliError {
+  const askAnother = "or ask another node with --host HOST:RAFTPORT.";
+  if (kind === "no-socket") {
+    const hint = `Set unix_socket_directories and restart it, ${askAnother}`;
+    return new CliError("no-socket", `the server in ${pgdata} has no Unix socket`, hint, exitCodes.failed);
+  }
+  if (kind === "incomplete") {
+    const message = `the server in ${pgdata} is still starting after ${serverStartLimits.startMs / 1000} s`;
+    return new CliError("no-socket", message, `See its log and try again, ${askAnother}`, exitCodes.failed);
+  }
+  const isDataDirectory = ["PG_VERSION", "pg_replica"].some((name) => existsSync(join(pgdata, name)));
+  const hint = isDataDirectory ? `Start it, ${askAnother}` : "This is not a data directory. Check -D and PGDATA.";
+  return new CliError("not-running", `no PostgreSQL server is running in ${pgdata}`, hint, exitCodes.failed);
+}
+
+/**
+ * A service manager reports that the server has started a moment before its agent accepts commands.
+ * @param listeningSinceMs when the server created its socket, as far as is known
+ */
+async function waitForNewAgent(path: string, serverStartMs: number, listeningSinceMs: number): Promise<void> {
   const isReady = async () => {
     // The previous server's agent may still be exiting.
     if ((await lstat(path)).mtimeMs < serverStartMs) return false;
@@ -191,13 +197,13 @@ async function waitForNewAgent(path: string, serverStartMs: number): Promise<voi
       await askSocket(
         path,
         JSON.stringify({ command: "view", args: {} }),
-        Math.max(1, serverStartMs + agentStartMs - Date.now()),
+        Math.max(1, listeningSinceMs + agentStartMs - Date.now()),
       ),
       path,
     );
     return answer.ok || answer.code !== "starting";
   };
-  while (Math.abs(Date.now() - serverStartMs) < agentStartMs) {
+  while (Math.abs(Date.now() - listeningSinceMs) < agentStartMs) {
     if (await isReady().catch(() => false)) return;
     await sleep(50);
   }

@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { renameSync } from "node:fs";
-import { mkdir, writeFile } from "node:fs/promises";
+import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { saveVoteOnlyConfig } from "../../../src/agent/process/vote-only-config.js";
 import { splitHostPort } from "../../../src/cli/client/address.js";
 import { findAgent, readView } from "../../../src/cli/client/agent-client.js";
 import { askSocket } from "../../../src/cli/client/agent-socket.js";
+import { awaitServerStart, parsePidFile } from "../../../src/cli/client/starting-server.js";
 import { CliError, errorLines } from "../../../src/cli/errors.js";
 import { runFailover, runPause } from "../../../src/cli/manage/failover.js";
 import { runReload } from "../../../src/cli/manage/node-change.js";
@@ -236,12 +238,34 @@ test("a command finds the agent's socket through postmaster.pid in the data dire
   await writeFile(join(pgdata, "postmaster.pid"), `123\n${pgdata}\n1700000000\n6543\n${agent.directory}\n*\n`);
   const view = await readView(await findAgent({ pgdata }));
   assert.equal(view.self.name, "a");
-  await writeFile(join(pgdata, "postmaster.pid"), `123\n${pgdata}\n`);
-  await assert.rejects(findAgent({ pgdata }), /does not contain a port and a socket directory/);
+  await writeFile(join(pgdata, "postmaster.pid"), `123\n${pgdata}\n1700000000\n6543\n\n*\n1 2\nready   \n`);
+  await assert.rejects(findAgent({ pgdata }), { message: /has no Unix socket$/, hint: /unix_socket_directories/ });
   await assert.rejects(
     findAgent({ pgdata: join(agent.directory, "nowhere") }),
     /directory ".*nowhere" does not exist$/,
   );
+});
+
+test("a command waits for a server that has not written its socket to postmaster.pid yet", async () => {
+  agent = await startFakeAgent(() => primaryView(), ".s.pg_replica.6543");
+  const pgdata = agent.directory;
+  const file = join(pgdata, "postmaster.pid");
+  const head = `123\n${pgdata}\n1700000000\n6543\n`;
+  await writeFile(file, `-${head}\n\n1 2\n`);
+  const found = findAgent({ pgdata });
+  // After crash recovery in single-user mode, the postmaster creates the file and fills it in.
+  for (const text of [null, "", `${head}\n`, `${head}${pgdata}\n*\n1 2\nstarting\n`]) {
+    await sleep(100);
+    await (text === null ? rm(file) : writeFile(file, text));
+  }
+  assert.equal((await readView(await found)).self.name, "a");
+});
+
+test("the wait for a starting server ends if its process is gone, or at the limit", async () => {
+  const limits = { startMs: 300, pauseMs: 0 };
+  const readPidFile = async () => parsePidFile("123\n");
+  assert.equal((await awaitServerStart({ readPidFile, isRunning: () => false }, limits)).kind, "missing");
+  assert.equal((await awaitServerStart({ readPidFile, isRunning: () => true }, limits)).kind, "incomplete");
 });
 
 test("a command waits for the agent of a server that has just started", async (t) => {
