@@ -6,6 +6,7 @@ import { decodeText } from "../../control/values/text.js";
 import { errorCode } from "../../storage/errors.js";
 import { FileTooLargeError, readBytes, readStream } from "../../storage/limited-read.js";
 import { CliError, describeError } from "../errors.js";
+import { findPastingError, withUnixLineEnds } from "./pasted-yaml.js";
 
 export interface ConfigFile {
   readonly document: ConfigDocument;
@@ -44,11 +45,14 @@ function invalid(message: string, hint = ""): CliError {
 }
 
 /** @throws CliError */
-export function parseConfigFile(text: string, name: string): ConfigFile {
+export function parseConfigFile(original: string, name: string): ConfigFile {
+  const text = withUnixLineEnds(original);
   const lineCounter = new LineCounter();
   const at = (offset: number) => `${name} line ${lineCounter.linePos(offset).line}`;
   // The library's own excerpts could show a secret.
   const yaml = parseYaml(text, { lineCounter, prettyErrors: false, merge: true });
+  const pasted = findPastingError(text, yaml);
+  if (pasted !== null) throw invalid(`${name} line ${pasted.line}: invalid YAML: ${pasted.cause}`, pasted.hint);
   const [problem] = [...yaml.errors, ...yaml.warnings];
   if (problem !== undefined) {
     const cause = problem.code === "MULTIPLE_DOCS" ? "expected a single document" : problem.message.split(": ")[0];

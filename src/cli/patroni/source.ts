@@ -2,6 +2,7 @@
 import { LineCounter, parseDocument, visit } from "yaml";
 import { isMapping } from "../../control/config/input.js";
 import { decodeText } from "../../control/values/text.js";
+import { findPastingError, withUnixLineEnds } from "../config/pasted-yaml.js";
 import { CliError } from "../errors.js";
 
 /** A value in a file. Scalars are strings, and Booleans are "on" and "off". */
@@ -71,14 +72,12 @@ export function parseSource(file: string, bytes: Uint8Array): Entry {
     new CliError("bad-config", `could not import "${file}": ${cause}`, hint);
   const text = decodeText(bytes);
   if (text === null) throw invalid("the file is not valid UTF-8", "Convert it, for example with iconv.");
-  const lines = text.split(/\r\n?|\n/);
-  for (const [pattern, cause] of pastingErrors) {
-    const index = lines.findIndex((line) => pattern.test(line));
-    if (index >= 0) throw invalid(`${cause} at line ${index + 1}`, correctLine);
-  }
+  const yaml = withUnixLineEnds(text);
   const lineCounter = new LineCounter();
   const options = { version: "1.1", uniqueKeys: false, prettyErrors: false, logLevel: "error", lineCounter } as const;
-  const document = parseDocument(lines.join("\n"), options);
+  const document = parseDocument(yaml, options);
+  const pasted = findPastingError(yaml, document);
+  if (pasted !== null) throw invalid(`${pasted.cause} at line ${pasted.line}`, pasted.hint);
   const [error] = document.errors;
   if (error !== undefined) {
     // The parser's own message can quote the file, which contains passwords.
@@ -118,11 +117,6 @@ const typicalKeys = [
   "maximum_lag_on_failover",
 ];
 const correctLine = "Correct the line and try again.";
-/** Text copied from a web page often has these. A non-breaking space can even parse, with another meaning. */
-const pastingErrors = [
-  [/^```/, "a Markdown code fence appears"],
-  [/^ *(?:[\w.]+:|-)?\u00a0/, "a non-breaking space is used instead of a space"],
-] as const;
 const syntaxErrors: Readonly<Record<string, string>> = {
   TAB_AS_INDENT: "a tab is used for indentation",
   BAD_INDENT: "inconsistent indentation or an unclosed bracket",

@@ -56,3 +56,28 @@ test("numbers keep their spelling, and errors name the line", () => {
   assert.throws(() => parse("name: a\nname: b\n"), /f line 2: invalid YAML/);
   assert.throws(() => parse("# nothing\n"), /is empty/);
 });
+
+test("a file that was damaged by pasting is rejected with the cause and the line", () => {
+  const text = "postgresql:\n  parameters:\n    work_mem: 8MB\n  pg_hba:\n    - host all all all md5\n";
+  const parse = (changed: string) => parseConfigFile(changed, "f").document;
+  for (const [changed, message] of [
+    [`\`\`\`yaml\n${text}\`\`\`\n`, /^f line 1: .*Markdown code fence/],
+    [`${text}\`\`\``, /^f line 6: .*Markdown code fence/],
+    [text.replaceAll(" ", "\u00a0"), /^f line 2: .*non-breaking space/],
+    [text.replace("    work", "  \u00a0 work"), /^f line 3: .*non-breaking space/],
+    [text.replace(": 8MB", ":\u00a08MB"), /^f line 3: .*non-breaking space/],
+    [text.replace(": 8MB", "\u202f: 8MB"), /^f line 3: .*non-breaking space/],
+    [text.replace("- ", "-\u00a0").replaceAll("\n", "\r"), /^f line 5: .*non-breaking space/],
+  ] as const)
+    assert.throws(() => parse(changed), { message });
+  assert.deepEqual(parse(text.replaceAll("\n", "\r")), parse(text));
+});
+
+test("a value may contain a non-breaking space or a fence", () => {
+  const prefixOf = (value: string) =>
+    parseConfigFile(`postgresql:\n  parameters:\n    log_line_prefix: ${value}\n`, "f").document.postgresql?.parameters
+      ?.log_line_prefix;
+  assert.equal(prefixOf("a\u00a0b"), "a\u00a0b");
+  assert.equal(prefixOf('"\u00a0b"'), "\u00a0b");
+  assert.equal(prefixOf(">-\n      ```\n      \u00a0b"), "``` \u00a0b");
+});
