@@ -1,7 +1,7 @@
 /** Tracks whether this node can reach a majority and is still a member. Each change is logged once. */
 
 import { describeError } from "../../control/errors.js";
-import { isFormerMember } from "../../control/state/queries.js";
+import { isFormerMember, majorityOf } from "../../control/state/queries.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
@@ -18,7 +18,8 @@ export class QuorumStatus {
   readonly #sinceMs: number;
   #leaderSeenAtMs = 0;
   #ledSinceMs: number | null = null;
-  #isMajorityLost = false;
+  /** What was last logged about the lack of a leader. An election can also fail among members that reach each other. */
+  #outage: "no-majority" | "no-leader" | null = null;
   #isRemovalLogged = false;
   #isRemovalNoted: boolean;
 
@@ -65,7 +66,7 @@ export class QuorumStatus {
     this.#ledSinceMs = isLed ? (this.#ledSinceMs ?? clock.now()) : null;
     // A leader contacts only members.
     this.#noteRemoval(this.isDismissed || (this.#isRemovalNoted && !isLed));
-    this.#noteMajority(isLed);
+    this.#noteOutage(isLed);
     if (this.#isRemovalLogged || !this.#isRemovalNoted) return;
     this.#isRemovalLogged = true;
     log.error(
@@ -84,17 +85,28 @@ export class QuorumStatus {
       );
   }
 
-  #noteMajority(isLed: boolean): void {
+  #noteOutage(isLed: boolean): void {
     const { driver, gossipTable, log, clock, selfId } = this.#options;
-    const leaseMs = this.#options.leaseMs();
-    const isLost = !isLed && clock.now() - Math.max(this.#leaderSeenAtMs, this.#sinceMs) > leaseMs;
-    if (isLed && this.#isMajorityLost) log.info("a majority of the members is reachable again");
-    if (isLost && !this.#isMajorityLost && !this.#isRemovalNoted) {
-      const silent = driver.state.members.filter(({ id }) => id !== selfId && !gossipTable.isAlive(id));
-      log.warning(
-        `no majority of the members has been reachable for ${leaseMs} ms (no contact with: ${silent.map(({ name }) => name).join(", ") || "none"}); promotions and writes are blocked until a majority returns`,
-      );
+    if (isLed) {
+      if (this.#outage === "no-majority") log.info("a majority of the members is reachable again");
+      if (this.#outage === "no-leader") log.info("this node knows a Raft leader again");
+      this.#outage = null;
+      return;
     }
-    this.#isMajorityLost = isLost || (this.#isMajorityLost && !isLed);
+    const leaseMs = this.#options.leaseMs();
+    if (this.#outage === "no-majority" || this.#isRemovalNoted) return;
+    if (clock.now() - Math.max(this.#leaderSeenAtMs, this.#sinceMs) <= leaseMs) return;
+    const silent = driver.state.members.filter(({ id }) => id !== selfId && !gossipTable.isAlive(id));
+    const { voters } = driver.status().config;
+    const heard = voters.filter((voter) => !silent.some(({ id }) => id === voter));
+    const outage = silent.length > 0 && heard.length < majorityOf(voters.length) ? "no-majority" : "no-leader";
+    if (outage === this.#outage) return;
+    this.#outage = outage;
+    const names = silent.length === 0 ? "" : ` (no contact with: ${silent.map(({ name }) => name).join(", ")})`;
+    log.warning(
+      outage === "no-majority"
+        ? `no majority of the members has been reachable for ${leaseMs} ms${names}; promotions and writes are blocked until a majority returns`
+        : `this node has known no Raft leader for ${leaseMs} ms${names}; promotions and writes need one to be elected`,
+    );
   }
 }

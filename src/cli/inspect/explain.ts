@@ -11,6 +11,7 @@ import {
   healthyPrimary,
   standbyLeaderOf,
   streamsWithoutConnections,
+  whyNoQuorum,
   withoutConnectionsText,
 } from "../../control/view/progress.js";
 import { pendingChanges } from "../../control/view/versions.js";
@@ -103,7 +104,7 @@ function removed(name: string): string {
 function now(view: NodeView): string {
   const { self } = view;
   if (!view.quorum) {
-    return `${self.name} has not heard from a majority of the members within a lease (${view.leaseMs} ms). Without a majority, no node can be promoted and a primary rejects writes.`;
+    return `${self.name} ${whyNoQuorum(view)}. Without a leader that a majority follows, no node can be promoted and a primary rejects writes.`;
   }
   const primary = healthyPrimary(view);
   if (primary !== undefined) return `${primary.name} is the primary.`;
@@ -175,7 +176,7 @@ function firstStep(earlier: readonly HistoryEntry[]): HistoryEntry | undefined {
 }
 
 function ifItFails(view: NodeView): string {
-  if (!view.quorum) return "Unknown, because this node cannot reach a majority.";
+  if (!view.quorum) return `Unknown, because this node ${whyNoQuorum(view)}.`;
   if (view.paused)
     return 'No node takes over, because automatic failover is paused. Run "pg_replica resume" to enable it.';
   if (view.standbyCluster !== undefined)

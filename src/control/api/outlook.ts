@@ -10,7 +10,7 @@ import { majorityOf, memberById, whyNotElectable } from "../state/queries.js";
 import { describeUnpromotable } from "../values/findings.js";
 import { failsToFollow, findsPortClosed } from "../values/node-facts.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
-import { hasVote, leadingMember, streamsWithoutConnections } from "../view/progress.js";
+import { electionHint, hasVote, leadingMember, streamsWithoutConnections, whyNoQuorum } from "../view/progress.js";
 import { describeRemoval } from "./exclusion.js";
 import { Rehearsal, type ViewWithFacts } from "./rehearsal.js";
 
@@ -32,8 +32,9 @@ export function failoverOutlook(view: ViewWithFacts): Outlook {
   if (view.self.state === "removed") return notReady(describeRemoval(view.self.name), "Ask another node.");
   if (!view.quorum)
     return notReady(
-      `${view.self.name} cannot reach a majority of the members`,
-      'Start the missing nodes, or ask another node. If most nodes are lost for good, see "pg_replica force-quorum --help".',
+      `${view.self.name} ${whyNoQuorum(view)}`,
+      electionHint(view) ??
+        'Start the missing nodes, or ask another node. If most nodes are lost for good, see "pg_replica force-quorum --help".',
     );
   if (view.paused) return notReady("automatic failover is paused", 'Run "pg_replica resume".');
   const leader = leadingMember(view);

@@ -2,7 +2,7 @@
 
 import { inOtherSites } from "../state/policy.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
-import { hasVote, healthyPrimary, leadingMember, whyNotPromoted } from "../view/progress.js";
+import { electionHint, hasVote, healthyPrimary, leadingMember, whyNotPromoted } from "../view/progress.js";
 import { lockoutHint } from "./exclusion.js";
 import { isAgentAlive } from "./outlook.js";
 
@@ -10,7 +10,7 @@ import { isAgentAlive } from "./outlook.js";
 export type Outage = keyof typeof waysOut;
 
 const waysOut = {
-  "no-majority": (view) => ownAddressHint(view) ?? lockoutHint(view) ?? withoutMajority(view),
+  "no-majority": (view) => ownAddressHint(view) ?? lockoutHint(view) ?? electionHint(view) ?? withoutMajority(view),
   stopped: () => 'Wait for the operation that has stopped the cluster, or run "pg_replica operation cancel".',
   paused: whilePaused,
   "primary-awaited": withoutPrimary,

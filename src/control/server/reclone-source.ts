@@ -2,7 +2,7 @@
 
 import type { Token } from "../values/token.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
-import { leadingMember } from "../view/progress.js";
+import { leadingMember, whyNoQuorum } from "../view/progress.js";
 import { describeIncompleteSource } from "./volumes/findings.js";
 
 export type RecloneVerdict =
@@ -23,7 +23,7 @@ export function judgeReclone(
   const wait = (why: string): RecloneVerdict => ({ kind: "wait", why });
   const { clusterId, systemIdentifier } = view;
   if (clusterId !== node.clusterId || systemIdentifier === null) return wait("it belongs to another cluster");
-  if (!view.quorum) return wait("it cannot reach a majority of the members");
+  if (!view.quorum) return wait(`it ${whyNoQuorum(view)}`);
   const source = leadingMember(view);
   // Wait if this node is itself named as the primary, which it remains until the cluster has chosen another.
   if (source === undefined || source.name === node.name || view.phase !== "steady" || view.token === null) {

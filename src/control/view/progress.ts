@@ -16,6 +16,25 @@ export function hasVote({ raftRole }: MemberView): boolean {
   return raftRole === "voter" || raftRole === "leader";
 }
 
+/** The voters that have not answered for a third of a lease. That is several rounds of gossip, but less than an election timeout. */
+function silentVoters({ members, leaseMs }: NodeView): MemberView[] {
+  return members.filter((member) => hasVote(member) && (member.lastSeenMs ?? Infinity) > leaseMs / 3);
+}
+
+/** Says why a view has no `quorum`, to follow the node's name. Members that reach each other can still lack a leader. */
+export function whyNoQuorum(view: NodeView): string {
+  const voters = view.members.filter(hasVote).length;
+  return voters - silentVoters(view).length > voters / 2
+    ? "knows no Raft leader, although a majority of the members answers"
+    : "cannot reach a majority of the members";
+}
+
+/** The advice for a view without `quorum` in which no voter is missing, or else null. */
+export function electionHint(view: NodeView): string | null {
+  if (!view.members.some(hasVote) || silentVoters(view).length > 0) return null;
+  return "Wait for the election, or ask another node. If no leader is elected, look in each node's log for slow storage or failed connections.";
+}
+
 export function healthyPrimary(view: NodeView): MemberView | undefined {
   return view.members.find((member) => member.role === "primary" && member.name === view.primary);
 }

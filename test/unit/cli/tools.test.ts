@@ -99,7 +99,7 @@ test("explain reports what prevents a failover", () => {
   assert.equal(about({ ...dead, paused: false, waitingFor: "b is slow" }, /^Failover/), "None has begun: b is slow");
   const parted = [gone(1, "a"), fakeMember(2, "b", { state: "in recovery" })];
   assert.equal(about(standbyView({ members: parted }), /^b$/), "", "there is nobody that it could stream from");
-  assert.match(about(standbyView({ quorum: false }), /^Now/), /not heard from a majority/);
+  assert.match(about(standbyView({ quorum: false }), /^Now/), /cannot reach a majority/);
   // One that is cut off knows neither of a failover on the other side nor whether there will be one.
   const alone = primaryView({ quorum: false, members: lost });
   assert.match(about(alone, /^Failover/), /other members may already have a new primary/);

@@ -47,17 +47,18 @@ test("former members are forgotten, and this node's own status is kept", () => {
   assert.deepEqual([...gossipTable.gossip.keys()], [1, 3]);
 });
 
-test("a lost majority, its return and a removal are each logged once, naming the silent members", () => {
+test("a missing leader, a lost majority, their return and a removal are each logged once, naming the silent members", () => {
   const lines: string[] = [];
   const time = clock();
-  const status = { leader: 0, removedAt: 0 };
+  const status = { leader: 0, removedAt: 0, config: { voters: [1, 2, 3] } };
+  let alive = [2, 3];
   const { state } = steadyCluster();
   const quorumStatus = new QuorumStatus({
     ...nodeContext,
     selfId: 1,
     // The rest of the status is not read.
     driver: { state, status: () => status as never },
-    gossipTable: { isAlive: (id) => id === 2 },
+    gossipTable: { isAlive: (id) => alive.includes(id) },
     leaseMs: () => 1000,
     clock: clockAt(time.now),
     log: new Logger((level, message) => lines.push(`${level}: ${message}`), "info"),
@@ -69,9 +70,15 @@ test("a lost majority, its return and a removal are each logged once, naming the
     return lines.splice(0).join("\n");
   };
   assert.equal(poll(0, 1000), "");
+  assert.match(poll(0, 1), /^warning: this node has known no Raft leader for 1000 ms; /);
+  assert.equal(poll(0, 5000), "");
+  assert.equal(poll(2, 1), "info: this node knows a Raft leader again");
+  alive = [2];
+  assert.match(poll(0, 1001), /^warning: this node has known no Raft leader for 1000 ms \(no contact with: c\); /);
+  alive = [];
   assert.match(
     poll(0, 1),
-    /^warning: no majority of the members has been reachable for 1000 ms \(no contact with: c\)/,
+    /^warning: no majority of the members has been reachable for 1000 ms \(no contact with: b, c\)/,
   );
   assert.equal(poll(0, 5000), "");
   assert.equal(poll(2, 1), "info: a majority of the members is reachable again");

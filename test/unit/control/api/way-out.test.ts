@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { diagnose } from "../../../../src/control/api/diagnosis.js";
 import { completeView } from "../../../../src/control/api/older-releases.js";
 import type { MemberView, NodeView } from "../../../../src/control/view/node-view.js";
+import { whyNoQuorum } from "../../../../src/control/view/progress.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { beginSet, position, quorumCluster, settleSet } from "../fixtures.js";
 import { decide, elect, grantTo, now, responding } from "../leader-fixtures.js";
@@ -70,6 +71,15 @@ test("without a majority, the missing voters and force-quorum are named", () => 
     advice,
     /^Start the missing nodes \(b, c\).*lost its disk.*"systemctl stop pg_replica".*"pg_replica force-quorum"/,
   );
+});
+
+test("without a leader, nodes that answer are not called missing", () => {
+  const heard = { lastSeenMs: 100 };
+  const members = ["a", "b", "c"].map((name, index) => fakeMember(index + 1, name, heard));
+  const view = primaryView({ quorum: false, members });
+  assert.equal(whyNoQuorum(view), "knows no Raft leader, although a majority of the members answers");
+  assert.match(fix("failover", { a: heard, b: heard, c: heard }, { quorum: false }), /^Wait for the election/);
+  assert.match(fix("failover", { a: heard, b: heard, c: dead }, { quorum: false }), /^Start the missing nodes \(c\)/);
 });
 
 test("removing an unreachable node is advised only while a majority can do it", () => {
