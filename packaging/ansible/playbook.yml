@@ -1,4 +1,17 @@
 ---
+# A host that is down does not keep the nodes from being set up.
+- name: Check the applications' hosts before building anything
+  hosts: pg_replica_proxies
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  ignore_unreachable: true
+  tasks:
+    - name: Check that a proxy can run
+      ansible.builtin.import_role:
+        name: pg_replica
+        tasks_from: proxy-check
+
 - name: Set up the cluster
   hosts: pg_replica_nodes
   become: true

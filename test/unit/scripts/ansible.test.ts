@@ -7,7 +7,9 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { after, test } from "node:test";
 import { parse } from "yaml";
+import { whyTooOld } from "../../../src/features/backups/tasks/pgbackrest.js";
 import { isSameCluster } from "../../../src/features/proxy/cli/setup/token.js";
+import { fileVersions } from "../../../src/postgres/formats/versions.js";
 
 const home = mkdtempSync(join(tmpdir(), "pgr-"));
 after(() => rmSync(home, { recursive: true }));
@@ -32,6 +34,17 @@ function expectSuccess(program: string, ...args: string[]): void {
   assert.equal(status, 0, error?.message ?? stdout + stderr);
 }
 
+/** Runs tasks on this machine, with the role's variables. */
+function runTasks(tasks: readonly object[]): void {
+  const variables = resolve("packaging/ansible/roles/pg_replica/vars/main.yml");
+  const playbook = join(home, "playbook.json");
+  writeFileSync(
+    playbook,
+    JSON.stringify([{ hosts: "localhost", gather_facts: false, vars_files: [variables], tasks }]),
+  );
+  expectSuccess("ansible-playbook", playbook);
+}
+
 test("the role and the example pass ansible-lint", () => expectSuccess("ansible-lint", "--offline", "--strict"));
 
 test("the example playbook passes a syntax check with its inventory", () =>
@@ -49,13 +62,41 @@ test("the role takes a proxy for another cluster's when proxy setup does", () =>
       pg_replica_answers: hosts.map(() => ({ hosts })),
     },
   }));
-  const variables = resolve("packaging/ansible/roles/pg_replica/vars/main.yml");
-  const playbook = join(home, "proxy.json");
-  writeFileSync(
-    playbook,
-    JSON.stringify([{ hosts: "localhost", gather_facts: false, vars_files: [variables], tasks }]),
+  runTasks(tasks);
+});
+
+test("the role needs the versions of pgBackRest that backups need, and those that the proxy's package depends on", () => {
+  const needs = (major: number, repo: string, oldest: string | undefined) => ({
+    assert: { that: `pg_replica_pgbackrest_need.oldest == "${oldest}"` },
+    vars: { pg_replica_postgres_version: major, pg_replica_backup_repo: repo },
+  });
+  const oldestFor = (major: number) => /needs (\S+)/.exec(whyTooOld("0", major) ?? "")?.[1];
+  const tasks = [
+    ...fileVersions.map(({ major }) => needs(major, "/mnt/backups", oldestFor(major))),
+    needs(15, "sftp://backup@vault/srv", "2.48"),
+    needs(17, "sftp://backup@vault/srv", oldestFor(17)),
+  ];
+  runTasks(tasks);
+  const depends = /^Depends: .*/m.exec(readFileSync("packaging/debian/proxy.control", "utf8"))?.[0] ?? "";
+  for (const [name, oldest] of Object.entries(read("vars/main.yml").pg_replica_oldest_for_proxy))
+    assert(depends.includes(`${name} (>= ${oldest})`), name);
+});
+
+test("the role gives its query only to an exporter whose own query fails on a standby", () => {
+  const versions = {
+    "0.10.1": true,
+    "0.11.1": true,
+    "0.15.0": true,
+    "0.16.0": false,
+    "0.20.1+ds": false,
+    "1.0.0": false,
+  };
+  runTasks(
+    Object.entries(versions).map(([stdout, needsQuery]) => ({
+      assert: { that: `pg_replica_exporter_needs_query == ${needsQuery}` },
+      vars: { pg_replica_exporter_version: { stdout } },
+    })),
   );
-  expectSuccess("ansible-playbook", playbook);
 });
 
 test("the manual lists every variable, and the specification has the role's defaults", () => {

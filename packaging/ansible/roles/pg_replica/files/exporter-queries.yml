@@ -1,5 +1,6 @@
 ---
-# Replaces a query of postgres_exporter 0.11, which fails on a standby that has replication slots.
+# Replaces a query of postgres_exporter before 0.16, which fails on a standby that has replication slots.
+# From 0.20 on, it would duplicate the metrics of a collector instead, and so fail every scrape.
 pg_replication_slots:
   query: >-
     SELECT slot_name, database, active,

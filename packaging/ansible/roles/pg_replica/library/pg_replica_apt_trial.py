@@ -1,9 +1,9 @@
 """Asks apt whether an installation would work. It changes only apt's lists of the machine's existing sources."""
 
 import os
-import time
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.pg_replica_apt import apt_get, wait_for_locks
 
 DOCUMENTATION = """
 module: pg_replica_apt_trial
@@ -25,44 +25,11 @@ options:
 """
 
 SOURCE = "pg_replica.sources"
-LOCKS = ("/var/lib/apt/lists/lock", "/var/lib/dpkg/lock-frontend")
-LOCK_WAIT_SECONDS = 1800
 
 REQUIREMENTS = (
     "A version of PostgreSQL that the distribution lacks needs the PGDG repository, and a package of pg_replica that was built with --pg. "
     "A proxy needs HAProxy 2.6 and PgBouncer 1.18, or later. Build the packages on the release that this machine runs."
 )
-
-
-def is_locked(path):
-    try:
-        with open(path, encoding="utf-8") as file:
-            os.lockf(file.fileno(), os.F_TEST, 0)
-    except OSError as error:
-        return isinstance(error, (BlockingIOError, PermissionError))
-    return False
-
-
-def wait_for_locks(module):
-    """A new machine may be installing its automatic upgrades. Neither "apt-get update" nor dpkg would wait for them."""
-    deadline = time.monotonic() + LOCK_WAIT_SECONDS
-    while locked := [path for path in LOCKS if is_locked(path)]:
-        if time.monotonic() > deadline:
-            module.fail_json(
-                msg=f"Another program has held {locked[0]} for {LOCK_WAIT_SECONDS // 60} minutes, so nothing was installed. "
-                "Let it finish, and run the playbook again."
-            )
-        time.sleep(1)
-
-
-def apt_get(module, arguments, settings):
-    """Returns apt's complaint, or None."""
-    options = [f"-o{name}={value}" for name, value in settings.items()]
-    status, stdout, stderr = module.run_command(
-        ["apt-get", "-q", *options, *arguments], environ_update={"LC_ALL": "C"}, expand_user_and_vars=False
-    )
-    unmet = stdout.partition("unmet dependencies:")[2]
-    return None if status == 0 else " ".join(f"{unmet} {stderr}".split())
 
 
 def link_missing(source, target):

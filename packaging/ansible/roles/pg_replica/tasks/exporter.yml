@@ -42,18 +42,33 @@
     line: DATA_SOURCE_NAME='host=/run/postgresql port={{ pg_replica_finished.port }} user=prometheus dbname=postgres sslmode=disable'
   register: pg_replica_exporter_settings
 
-- name: Install a query that also works on standbys
+- name: Find the exporter's version
+  ansible.builtin.command:
+    argv: [dpkg-query, --show, "--showformat=${source:Upstream-Version}", prometheus-postgres-exporter]
+  register: pg_replica_exporter_version
+  check_mode: false
+  changed_when: false
+
+- name: Install a query that lets an old exporter work on standbys
   ansible.builtin.copy:
     src: exporter-queries.yml
     dest: /etc/prometheus-postgres-exporter-queries.yml
     mode: "0644"
+  when: pg_replica_exporter_needs_query
 
-- name: Let the exporter use that query
+- name: Let the exporter use that query only if it is old
   ansible.builtin.lineinfile:
     path: /etc/default/prometheus-postgres-exporter
-    regexp: ^PG_EXPORTER_EXTEND_QUERY_PATH=
+    regexp: "{{ '^PG_EXPORTER_EXTEND_QUERY_PATH=' if pg_replica_exporter_needs_query else omit }}"
     line: PG_EXPORTER_EXTEND_QUERY_PATH=/etc/prometheus-postgres-exporter-queries.yml
+    state: "{{ 'present' if pg_replica_exporter_needs_query else 'absent' }}"
   register: pg_replica_exporter_queries
+
+- name: Remove that query after an upgrade of the exporter
+  ansible.builtin.file:
+    path: /etc/prometheus-postgres-exporter-queries.yml
+    state: absent
+  when: not pg_replica_exporter_needs_query
 
 - name: Start the exporter
   ansible.builtin.service:

@@ -23,6 +23,17 @@
     quiet: true
   when: pg_replica_wants_hook
 
+# backup setup would refuse it only after the cluster has been built.
+- name: Check that pgBackRest is new enough
+  pg_replica_version_check:
+    package: pgbackrest
+    oldest: "{{ pg_replica_pgbackrest_need.oldest }}"
+    needed_by: "{{ pg_replica_pgbackrest_need.by }}"
+    hint: The PGDG repository has a current version; see https://www.postgresql.org/download/linux/.
+    version_command: [pgbackrest, version]
+  any_errors_fatal: true
+  when: pg_replica_backup_repo | length > 0 and pg_replica_is_data_node and pg_replica_machine.state != 'node'
+
 - name: Install the packages
   ansible.builtin.import_tasks: packages.yml
   vars:

@@ -17,6 +17,18 @@ pg_replica_source: |
   Signed-By: {{ pg_replica_keyring }}
 pg_replica_keyring: /etc/apt/keyrings/pg_replica.{{ 'gpg' if pg_replica_repository_key.endswith('.gpg') else 'asc' }}
 
+# The oldest versions of other programs that pg_replica accepts.
+pg_replica_oldest_for_proxy: { haproxy: "2.6", pgbouncer: "1.18" }
+pg_replica_pgbackrest_for_major: { "16": "2.46", "17": "2.53.1", "18": "2.55", "19": "2.60" }
+pg_replica_postgres_need:
+  oldest: "{{ pg_replica_pgbackrest_for_major[pg_replica_postgres_version | string] | default('2.41') }}"
+  by: a backup of PostgreSQL {{ pg_replica_postgres_version }}
+pg_replica_sftp_need: { oldest: "2.48", by: an SFTP repository }
+pg_replica_pgbackrest_need: >-
+  {{ pg_replica_sftp_need
+     if pg_replica_backup_repo is match('sftp:') and pg_replica_postgres_need.oldest is version(pg_replica_sftp_need.oldest, '<')
+     else pg_replica_postgres_need }}
+
 pg_replica_new_node_arguments:
   [setup, --yes, --no-token, --format=json, "--bindir=/usr/lib/postgresql/{{ pg_replica_postgres_version }}/bin"]
 
@@ -30,6 +42,7 @@ pg_replica_inventory_addresses: >-
 
 pg_replica_is_data_node: "{{ '--witness' not in pg_replica_setup_options and not pg_replica_machine.is_witness }}"
 pg_replica_has_exporter: "{{ pg_replica_postgres_exporter | bool and pg_replica_is_data_node }}"
+pg_replica_exporter_needs_query: "{{ pg_replica_exporter_version.stdout | regex_search('^[0-9]+[.][0-9]+') is version('0.16', '<') }}"
 pg_replica_psql:
   [runuser, -u, postgres, --, psql, -XwAt, --set=ON_ERROR_STOP=1, "--port={{ pg_replica_finished.port }}"]
 
@@ -37,6 +50,8 @@ pg_replica_hook: /usr/local/sbin/pg_replica-vip
 pg_replica_wants_hook: "{{ pg_replica_virtual_ip | length > 0 }}"
 pg_replica_has_hook: "{{ pg_replica_wants_hook and pg_replica_is_data_node }}"
 pg_replica_drops_hook: "{{ not pg_replica_wants_hook and pg_replica_network.former_virtual_ip | length > 0 }}"
+pg_replica_remove_former_virtual_ip:
+  [ip, "-4", address, flush, to, "{{ pg_replica_network.former_virtual_ip[0].partition('/')[0] }}/32"]
 pg_replica_hook_config:
   postgresql:
     parameters:
