@@ -15,8 +15,10 @@ import { NodeSaver } from "./membership/node-saver.js";
 import type { GossipTable } from "./peers/gossip.js";
 import type { Retention } from "./retention/retention.js";
 import type { LoopLag } from "./runtime/loop-lag.js";
+import { AddressWatch } from "./server/address-watch.js";
 import { ArchivePermit } from "./server/archive-permit.js";
 import type { HealthMonitor } from "./server/health.js";
+import type { Hooks } from "./server/hooks.js";
 import { LastingHang } from "./server/lasting-hang.js";
 import type { LeaseKeeper } from "./server/lease.js";
 import { lostClientsJob } from "./server/lost-clients.js";
@@ -37,6 +39,7 @@ interface AttachedServerOptions {
   readonly serverStatus: ServerStatus;
   readonly isServerUp: () => boolean;
   readonly lease: LeaseKeeper;
+  readonly hooks: Hooks;
   readonly volumes: VolumeMonitor;
   readonly health: HealthMonitor;
   readonly slots: SlotKeeper;
@@ -50,15 +53,15 @@ interface AttachedServerOptions {
 export type AttachedServer = Readonly<ReturnType<typeof attachedServer>>;
 
 export function attachedServer(
-  env: Pick<Environment, "server" | "link" | "store" | "postmaster" | "saveNode">,
+  env: Pick<Environment, "server" | "link" | "store" | "postmaster" | "saveNode" | "hostAddresses">,
   context: NodeContext,
   options: AttachedServerOptions,
 ) {
-  const { link, store, postmaster, saveNode } = env;
+  const { link, store, postmaster, saveNode, hostAddresses } = env;
   const { log, clock, config } = context;
   const { loop, network, transport, driver, readBarrier, gossipTable } = options;
   const { serverStatus, isServerUp, lease, volumes, health, slots, retention, upstream } = options;
-  const { rejoinGivenUp, onStall } = options;
+  const { hooks, rejoinGivenUp, onStall } = options;
   const configuration = options.configuration();
   return {
     applier: new ConfigApplier({ ...context, configuration, network, readBarrier, isServerUp }),
@@ -89,6 +92,12 @@ export function attachedServer(
         onStall,
       }),
     ),
+    addresses: new AddressWatch({
+      ...context,
+      hooks,
+      hostAddresses,
+      isWritable: () => lease.live && lease.open && !serverStatus.serverGone,
+    }),
     lastingHang: new LastingHang({ health, loop, config }),
     lostClients: { tick: lostClientsJob(() => env.server, log) },
     divergedWal: { tick: divergedWalPruner({ ...context, server: env.server }) },

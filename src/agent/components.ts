@@ -304,7 +304,16 @@ export class Components {
     const configuration = () => this.configuration;
     const onStall = () => containment.inCore(() => this.reconciler.kick());
     this.attached = agent.hasServer
-      ? attachedServer(env, context, { ...cluster, ...local, loop, isServerUp, configuration, rejoinGivenUp, onStall })
+      ? attachedServer(env, context, {
+          ...cluster,
+          ...local,
+          loop,
+          hooks: this.hooks,
+          isServerUp,
+          configuration,
+          rejoinGivenUp,
+          onStall,
+        })
       : null;
 
     // 3. The optional features, which a switchover asks to drain their clients

@@ -44,6 +44,8 @@ export interface Environment {
   readonly link: Omit<Link, "replay" | "status">;
   /** Resolves with null on success, or with a description of the failure. */
   readonly runHook: (call: HookCall) => Promise<string | null>;
+  /** The IP addresses that this host has now. Absent in the simulator. */
+  readonly hostAddresses?: (() => Promise<readonly string[]>) | undefined;
   readonly runStepTask?: RunStepTask | undefined;
   /** Absent on a witness. */
   readonly dataDirectory?: DataDirectory | undefined;

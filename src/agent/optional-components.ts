@@ -87,6 +87,7 @@ export function optionalComponents(containment: Containment, node: Node) {
     storageWatch: contain("the checks of storage", () => node.storageWatch),
     switchovers: contain("scheduled switchovers", () => node.switchovers),
     updates: contain("the checks for updates", () => node.updates),
+    addresses: contain("the watch on this host's addresses", () => node.attached?.addresses),
     applier: contain("the cluster configuration", () => node.attached?.applier),
     archivePermit: contain("the archiving of new timelines", () => node.attached?.archivePermit),
     database: contain("the upkeep of the agents' database", () => node.attached?.database),

@@ -103,7 +103,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
   ],
   [/^(src\/features|extension)\/compare\//, "interfaces/compare"],
   [
-    /^src\/features\/proxy\/|^src\/cli\/routing\/|^packaging\/(haproxy|hooks)\//,
+    /^src\/features\/proxy\/|^src\/cli\/routing\/|^packaging\/haproxy\//,
     "clients/pooler clients/proxies clients/routing clients/pooler-auth clients/proxy-sessions clients/proxy-outages clients",
   ],
   [
@@ -114,6 +114,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
 
   // Interfaces and installation
   [/^src\/page\/|^src\/http\/page/, "interfaces/page"],
+  [/address-watch|host-addresses|\/vip$/, "clients/virtual-ip"],
   [/^src\/http\//, "interfaces/surfaces clients/patroni-tools clients/routing security/tls"],
   [
     /^src\/(cli\/inspect|control\/(api|view)|postgres\/checks)\/|readiness/,

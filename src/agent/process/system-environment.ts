@@ -49,6 +49,7 @@ import { loadCredentials } from "./credentials.js";
 import { directoryProbes } from "./directory-probes.js";
 import { featureAccess } from "./features.js";
 import { garbageCollector, heapCheckIntervalMs, v8Heap } from "./gc.js";
+import { hostAddresses } from "./host-addresses.js";
 import { HttpEndpoint } from "./http-endpoint.js";
 import { LocalSocket, localSocketPath } from "./local-socket.js";
 import { noServer } from "./no-server.js";
@@ -99,6 +100,7 @@ export function systemEnvironment(
       configuration: agent.hasServer ? createServerConfiguration(configured, processes) : undefined,
       link,
       runHook,
+      hostAddresses,
       access: featureAccess({ agent, server, provisioning, runTask }, containment.part("the start of a feature")),
       dataDirectory: modeOf(agent.config()).hasData ? localDataDirectory(agent.config(), runTask) : undefined,
       runStepTask: stepTasks(agent, runTask),

@@ -18,6 +18,11 @@ const noToken: Token = { term: 0, index: 0 };
 
 type Role = "primary" | "fenced" | "standby";
 
+interface RoleCall {
+  readonly role: Role;
+  readonly token: Token;
+}
+
 export interface HooksOptions extends NodeContext {
   readonly runHook: Environment["runHook"];
   readonly roleChangeTimeoutMs?: number;
@@ -66,7 +71,9 @@ export class Hooks {
   readonly #options: HooksOptions;
   /** Calls of `on_role_change` run one at a time, in order. */
   #queue: Promise<void> = Promise.resolve();
-  #lastCall: { readonly role: Role; readonly token: Token } | null = null;
+  #lastCall: RoleCall | null = null;
+  /** True from `pre_switchover` until the next call of `on_role_change`, which may undo its work. */
+  #isSwitchingOver = false;
   #runningPrePromote: AbortController | null = null;
 
   constructor(options: HooksOptions) {
@@ -97,6 +104,7 @@ export class Hooks {
   preSwitchover(token: Token, signal: AbortSignal): Promise<string | null> {
     const { config, runHook, log, selfName: nodeName } = this.#options;
     const call = { command: config().preSwitchover, nodeName, token, timeoutMs: preSwitchoverTimeoutMs, signal };
+    this.#isSwitchingOver = true;
     const result = this.#queue.then(() => (signal.aborted ? "was canceled" : runHook({ ...call, role: "switchover" })));
     this.#queue = result.then(() => undefined);
     return result.then((failure) => {
@@ -116,6 +124,27 @@ export class Hooks {
     if (last !== null) this.roleChanged(last.role, last.token);
   }
 
+  /** True if `on_role_change` is configured, the role is "primary", and no switchover has run `pre_switchover` since. */
+  get canRepeatPrimary(): boolean {
+    return this.#lastCall?.role === "primary" && !this.#isSwitchingOver && this.#options.config().onRoleChange !== "";
+  }
+
+  /**
+   * Repeats the "primary" call. Resolves with true if the hook ran and succeeded.
+   *
+   * @param isWritable asked just before the hook starts. The last call alone would not do, because an agent that was frozen
+   *   notices only at its next tick that its lease has ended.
+   */
+  repeatPrimary(isWritable: () => boolean): Promise<boolean> {
+    const call = this.#lastCall;
+    const result = this.#queue.then(() => {
+      if (call === null || call !== this.#lastCall || !this.canRepeatPrimary || !isWritable()) return false;
+      return this.#notify(this.#options.config().onRoleChange, call);
+    });
+    this.#queue = result.then(() => undefined);
+    return result;
+  }
+
   /** Called on every tick. The role is derived from the server's condition, however the server got there. */
   observe(condition: ServerCondition): void {
     const { lease, inRecovery, lastToken } = condition;
@@ -133,22 +162,23 @@ export class Hooks {
     if (this.#lastCall?.role === role && tokensEqual(this.#lastCall.token, token)) return;
     const call = { role, token };
     this.#lastCall = call;
-    const {
-      config,
-      runHook,
-      selfName: nodeName,
-      log,
-      roleChangeTimeoutMs = defaultRoleChangeTimeoutMs,
-    } = this.#options;
-    const command = config().onRoleChange;
+    this.#isSwitchingOver = false;
+    const command = this.#options.config().onRoleChange;
     if (command === "") return;
     this.#queue = this.#queue.then(async () => {
       // Skip an outdated "primary" call. After waiting behind a slow call, it could claim an address that a successor
       // has taken over.
       if (role === "primary" && this.#lastCall !== call) return;
-      const failure = await runHook({ command, role, nodeName, token, timeoutMs: roleChangeTimeoutMs });
-      if (failure !== null) log.warning(`pg_replica.on_role_change ${failure}`);
+      await this.#notify(command, call);
     });
+  }
+
+  /** Runs `on_role_change`, and resolves with true if it succeeded. */
+  async #notify(command: string, { role, token }: RoleCall): Promise<boolean> {
+    const { runHook, selfName: nodeName, log, roleChangeTimeoutMs = defaultRoleChangeTimeoutMs } = this.#options;
+    const failure = await runHook({ command, role, nodeName, token, timeoutMs: roleChangeTimeoutMs });
+    if (failure !== null) log.warning(`pg_replica.on_role_change ${failure}`);
+    return failure === null;
   }
 }
 

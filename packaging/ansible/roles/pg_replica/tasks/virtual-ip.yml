@@ -1,5 +1,5 @@
 ---
-# The agent runs a new hook only at the next change of role, so the role makes the first call and the last.
+# The agent runs a new hook only at the next change of role, so the role makes the first call itself.
 - name: Look for the virtual IP address
   pg_replica_network_info:
     hosts: "{{ pg_replica_inventory_addresses }}"
@@ -26,10 +26,6 @@
 - name: Remove the virtual IP address
   when: pg_replica_drops_hook
   block:
-    - name: Give up the address
-      ansible.builtin.command: "{{ pg_replica_hook }} standby"
-      changed_when: true
-
     - name: Remove the hook
       ansible.builtin.file:
         path: "{{ pg_replica_hook_file }}"
@@ -37,3 +33,9 @@
       loop: [/etc/sudoers.d/pg_replica-vip, "{{ pg_replica_hook }}"]
       loop_control:
         loop_var: pg_replica_hook_file
+
+    # This comes last, so that the hook cannot add the address again.
+    - name: Give up the address
+      ansible.builtin.command:
+        argv: "{{ pg_replica_remove_former_virtual_ip }}"
+      changed_when: true
