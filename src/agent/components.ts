@@ -484,7 +484,7 @@ export class Components {
       sendPeriodicGossip: () => this.report.sendGossip(),
       onStateChanged: () => this.#stateChanged(),
     };
-    this.jobs = new Jobs({ ...context, loop, periodic, optional, ...raft, ...failover, ...events }, agent);
+    this.jobs = new Jobs({ ...context, loop, periodic, optional, containment, ...raft, ...failover, ...events }, agent);
     this.commandTarget = commandTarget(env, context, {
       ...maintenance,
       ...replaceable,

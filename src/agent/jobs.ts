@@ -1,6 +1,5 @@
 /** What drives a node's components: the Raft driver's tick, a newly applied state, and the periodic jobs. */
 
-import { describeError } from "../control/errors.js";
 import { leaseTimings } from "../control/failover/lease.js";
 import { idleOf } from "./consensus/idle.js";
 import type { RaftDriver } from "./consensus/raft-driver.js";
@@ -11,12 +10,13 @@ import type { Reconciler } from "./failover/reconciler.js";
 import type { MemberKeeper } from "./membership/member-record.js";
 import type { OptionalComponents } from "./optional-components.js";
 import type { QuorumStatus } from "./peers/quorum-status.js";
-import { Problems } from "./runtime/logger.js";
+import type { Containment } from "./runtime/containment.js";
 import type { LoopLag } from "./runtime/loop-lag.js";
 import { modeOf } from "./runtime/mode.js";
 import type { JobOwner, Scheduler } from "./runtime/scheduler.js";
 import type { HealthMonitor } from "./server/health.js";
 import type { LeaseKeeper } from "./server/lease.js";
+import { serverJob } from "./server/server-job.js";
 import type { ServerStatus } from "./server/status.js";
 
 type Polled = { poll(): void };
@@ -29,6 +29,7 @@ interface JobsOptions extends NodeContext {
   readonly loop: LoopLag;
   readonly periodic: Scheduler;
   readonly optional: OptionalComponents;
+  readonly containment: Containment;
   readonly driver: RaftDriver;
   readonly readBarrier: ReadBarrier;
   readonly quorumStatus: QuorumStatus;
@@ -207,15 +208,10 @@ export class Jobs {
     onServer(250, () => stalls.run(({ interruptions }) => interruptions.tick()));
   }
 
-  /** Skips `job` without a running server. Unreadable server files must not stop the agent, which a failover needs. */
+  /** Skips `job` without a running server. */
   #withServer(job: () => void): () => void {
-    const problems = new Problems(this.#node.log, this.#node.clock.now);
-    return () => {
-      try {
-        if (this.#agent.hasServer && !this.#node.serverStatus.serverGone) job();
-      } catch (error) {
-        problems.warn(`could not check the local server: ${describeError(error)}`);
-      }
-    };
+    return serverJob(this.#node, () => {
+      if (this.#agent.hasServer && !this.#node.serverStatus.serverGone) job();
+    });
   }
 }
