@@ -8,7 +8,7 @@ import type { NodeAction, NodeInput } from "../../control/failover/decisions.js"
 import { offersTo, type SourcedOffer, walHandoverTimeoutMs } from "../../control/failover/wal-handover.js";
 import type { Gossip } from "../../control/peers/gossip.js";
 import type { Lsn } from "../../control/values/lsn.js";
-import { compareLsn, formatLsn, parseLsn } from "../../control/values/lsn.js";
+import { compareLsn, formatLsn, laterLsn, parseLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { LocalServer } from "../../postgres/types.js";
@@ -96,12 +96,8 @@ export class WalTaker {
     const bound = gossip.get(selfId)?.gossip.walBound;
     const inFiles = bound !== undefined && tokensEqual(bound.token, token) ? bound.lsn : null;
     const positions = [this.#progressUnder(token)?.lsn ?? null, this.#serverMonitor.last?.receiveLsn ?? null, inFiles];
-    return (
-      positions
-        .filter((lsn) => lsn !== null)
-        .sort(compareLsn)
-        .at(-1) ?? null
-    );
+    const known = positions.filter((lsn) => lsn !== null);
+    return known.length === 0 ? null : known.reduce(laterLsn);
   }
 
   #progressUnder(token: Token): Progress | null {

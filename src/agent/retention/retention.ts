@@ -6,7 +6,6 @@ import {
   catalogGuard,
   earlierLsn,
   isMemberSlot,
-  laterLsn,
   slotNamed,
   staleLimitMs,
   walGuard,
@@ -15,7 +14,7 @@ import { currentHolder, memberById } from "../../control/state/queries.js";
 import type { SlotState } from "../../control/state/retention.js";
 import { type Finding, skipped, warning } from "../../control/values/findings.js";
 import type { Lsn } from "../../control/values/lsn.js";
-import { compareLsn, formatLsn, parseLsn } from "../../control/values/lsn.js";
+import { compareLsn, formatLsn, laterLsn, parseLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";

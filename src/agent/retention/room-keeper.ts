@@ -14,7 +14,6 @@ import {
   isMemberSlot,
   isUserSlot,
   type LocalSlot,
-  laterLsn,
   slotNamed,
   walGuard,
 } from "../../control/retention/slot-rules.js";
@@ -24,7 +23,7 @@ import { currentHolder } from "../../control/state/queries.js";
 import type { SlotState } from "../../control/state/retention.js";
 import { type Finding, warning } from "../../control/values/findings.js";
 import type { Lsn } from "../../control/values/lsn.js";
-import { compareLsn, lsnDifference } from "../../control/values/lsn.js";
+import { compareLsn, laterLsn, lsnDifference } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { compareTokens } from "../../control/values/token.js";
 import { isSlotOf } from "../../postgres/replication/slots.js";

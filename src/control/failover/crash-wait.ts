@@ -5,6 +5,7 @@
  * Enforces invariant crash-keeps-commits.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
+import { assumedSettings } from "../config/agent-config.js";
 import { lastAdvanceMs } from "../peers/advance.js";
 import type { Gossip } from "../peers/gossip.js";
 import type { ControlState } from "../state/control-state.js";
@@ -34,8 +35,8 @@ const nothingAtRisk: CrashVerdict = { waits: false, remark: "" };
  */
 const promotionBacklogBytes = 64 * 1024 * 1024;
 
-/** How long an operator's failover waits for a primary whose own limit is 0, as when its storage has failed. */
-const requestedWaitMs: Millis = 30_000;
+/** How long an operator's failover waits for a primary whose own limit is 0, as when its storage has failed: the default limit. */
+const requestedWaitMs: Millis = assumedSettings.crashRecoveryTimeoutMs;
 
 /** Decides whether to promote `chosen` now, or to wait for commits that only the last primary may have. */
 export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candidate): CrashVerdict {

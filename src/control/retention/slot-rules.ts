@@ -80,10 +80,6 @@ export function earlierLsn(a: Lsn, b: Lsn): Lsn {
   return compareLsn(a, b) <= 0 ? a : b;
 }
 
-export function laterLsn(a: Lsn, b: Lsn): Lsn {
-  return compareLsn(a, b) >= 0 ? a : b;
-}
-
 /** The position in the name of a file in pg_logical/mappings. */
 export function mappingLsn(name: string): Lsn | null {
   const match = /^map-\w+-\w+-([0-9A-F]+)_([0-9A-F]+)-\w+-\w+$/.exec(name);

@@ -43,6 +43,10 @@ export function compareLsn(a: Lsn, b: Lsn): number {
   return Math.sign(lsnDifference(a, b));
 }
 
+export function laterLsn(a: Lsn, b: Lsn): Lsn {
+  return compareLsn(a, b) >= 0 ? a : b;
+}
+
 /** `a - b` in bytes; exact up to 2^53 bytes (8 PB). */
 export function lsnDifference(a: Lsn, b: Lsn): number {
   const first = halves(a);
