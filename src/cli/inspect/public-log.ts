@@ -31,7 +31,7 @@ const harmless = [
 ];
 /** SQL and its parameters may consist of known words and numbers. PostgreSQL indents the further lines of a message. */
 const statement =
-  /((?:STATEMENT|QUERY): {2}|\bstatement: |\b(?:execute|parse|bind) \S+: |\b[pP]arameters: |SQL (?:statement|expression) |process was running: ).*(?:\n\t.*)*/g;
+  /((?:STATEMENT|QUERY): {2}|\bstatement: |\b(?:execute|parse|bind) \S+: |\b[pP]arameters: |SQL (?:statement|expression|assignment) |process was running: ).*(?:\n\t.*)*/g;
 
 export function vocabularyOf(texts: Iterable<string>): Vocabulary {
   const words = new Set<string>();

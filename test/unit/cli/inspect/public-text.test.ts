@@ -55,6 +55,7 @@ test("a report's log keeps numbers and known words, and no statement, command or
       ["2030-01-02 03:04:05.678 UTC [12] LOG:  redo starts at 0/3000F28"],
       ["user: backup:hunter2 select-user at!user", "user: [removed]:[removed] [removed] [removed]"],
       ['LOG:  recovery_end_command "select user": exited', "LOG:  recovery_end_command [removed]: exited"],
+      ['SQL assignment "n := 1234"', "[removed] [removed] [removed]"],
       ["LOG:  statement: select 1234", "LOG:  statement: [removed]"],
     ],
   );
