@@ -15,14 +15,17 @@ import { nextToArchive } from "../wal/archive-status.js";
 import { chosenTimeline } from "../wal/chosen-timeline.js";
 import type { StallProbes } from "./stall-probes-types.js";
 
-/** pg_blocking_pids() does not work for the startup process, which is not a backend. */
+/**
+ * pg_blocking_pids() does not work for the startup process, which is not a backend.
+ * PostgreSQL 19 has renamed the wait for a buffer pin to BufferCleanup.
+ */
 const conflictSql = `
 WITH locks AS (SELECT * FROM pg_lock_status() WHERE locktype = 'relation')
 SELECT (SELECT min(held.pid) FROM locks wanted JOIN locks held USING (database, relation)
     WHERE wanted.pid = a.pid AND NOT wanted.granted AND held.pid <> a.pid AND held.granted) AS pid
 FROM pg_stat_get_activity(NULL) a
 WHERE backend_type = 'startup'
-  AND (lower(wait_event_type) IN ('lock', 'bufferpin') OR wait_event LIKE 'RecoveryConflict%')`;
+  AND (wait_event_type = 'Lock' OR wait_event IN ('BufferPin', 'BufferCleanup') OR wait_event LIKE 'RecoveryConflict%')`;
 
 const archiverSql = `
 SELECT current_setting('archive_mode') AS mode, pg_is_in_recovery() AS "inRecovery",

@@ -55,7 +55,7 @@ function endWithChildren(pid: number): void {
   endAtOnce(pid);
 }
 
-function isArchiver(pid: number): boolean {
+export function isArchiver(pid: number): boolean {
   return /^postgres: (?:.*: )?archiver\b/.test(titleOf(pid));
 }
 

@@ -88,9 +88,9 @@ export function hasEndedWhole(pgdata: string): boolean {
 }
 
 /** The logging collector commits nothing, and exits only after every writer to the log, including this agent. */
-function isLogCollector(pid: number): boolean {
-  // The title of a session whose role is named "logger" would have more words.
-  return /^postgres: (?:.*: )?logger$/.test(titleOf(pid));
+export function isLogCollector(pid: number): boolean {
+  // The title of a session whose role is named "logger" would have more words. PostgreSQL 19 says "syslogger".
+  return /^postgres: (?:.*: )?(?:sys)?logger$/.test(titleOf(pid));
 }
 
 /** True if a shutdown has been requested in any mode. */

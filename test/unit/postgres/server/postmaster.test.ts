@@ -35,6 +35,7 @@ test("a server has fully exited once postmaster.pid is removed and none of its p
       assert.equal(await hasEndedBeside(title), false, "a postmaster that fails leaves its backends");
     }
     assert.equal(await hasEndedBeside("postgres: main: logger "), true, "it waits for the end of this agent");
+    assert.equal(await hasEndedBeside("postgres: main: syslogger "), true);
     assert.equal(hasEndedWhole(pgdata), true);
   } finally {
     await rm(directory, { recursive: true, force: true });
