@@ -5,16 +5,17 @@ import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, rmSync, statSync } from "node:fs";
-import { join } from "node:path";
-import { test } from "node:test";
+import { delimiter, dirname, join } from "node:path";
+import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
-import { PatroniCluster, patroniProblem } from "../../../bench/failover/patroni-cluster.js";
+import { PatroniCluster, patroniProblem, patroniVersion } from "../../../bench/failover/patroni-cluster.js";
 import { findAgent, readView } from "../../../src/cli/client/agent-client.js";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
 import { account, bindir, temporaryDirectory } from "../../harness/installation.js";
 import { trackLog } from "../../harness/logs.js";
 import { waitFor } from "../../harness/wait.js";
+import { debianProgram } from "../../support/debian-programs.js";
 
 const page = readFileSync("docs/setup/migration.md", "utf8");
 const timeoutMs = 120_000;
@@ -95,9 +96,32 @@ class Host {
   }
 }
 
-test("a Patroni cluster keeps its data, settings, slots and health checks", {
-  skip: patroniProblem() ?? false,
-}, async (t) => {
+const options = { skip: patroniProblem() ?? false };
+
+test("a cluster of the machine's own Patroni keeps its data, settings, slots and health checks", options, (t) =>
+  checkMigration(t, { synchronousMode: "true", hasSlotsOnStandbys: false }),
+);
+
+test(
+  "a cluster of Patroni 4 in quorum mode keeps them too, and loses the member slots on its standbys",
+  options,
+  (t) => {
+    const { PATH } = process.env;
+    process.env.PATH = [dirname(debianProgram("patroni")), PATH].join(delimiter);
+    t.after(() => Object.assign(process.env, { PATH }));
+    assert.match(patroniVersion(), /^patroni 4\./);
+    return checkMigration(t, { synchronousMode: "quorum", hasSlotsOnStandbys: true });
+  },
+);
+
+interface Source {
+  /** Patroni's `synchronous_mode`. */
+  readonly synchronousMode: string;
+  /** Since version 4, Patroni keeps a slot for every other member on the standbys too. */
+  readonly hasSlotsOnStandbys: boolean;
+}
+
+async function checkMigration(t: TestContext, { synchronousMode, hasSlotsOnStandbys }: Source): Promise<void> {
   const directory = temporaryDirectory();
   const times = { ttl: 20, loop_wait: 2, retry_timeout: 8, primary_start_timeout: 300 };
   const settings = { shared_buffers: "32MB", shared_preload_libraries: "pg_stat_statements" };
@@ -119,10 +143,14 @@ test("a Patroni cluster keeps its data, settings, slots and health checks", {
   for (const [index, host] of [primary, ...standbys].entries())
     await host.run(`cp ${host.name}.json ${"abc"[index]}.yml`);
   await primary.run(
-    "patronictl -c a.yml edit-config --force -p work_mem=7MB -s synchronous_mode=true -s slots.backup.type=physical",
+    `patronictl -c a.yml edit-config --force -p work_mem=7MB -s synchronous_mode=${synchronousMode} -s slots.backup.type=physical`,
   );
   const isSynchronous = async () => (await primary.value("SHOW synchronous_standby_names")) !== "";
   await waitFor("a synchronous standby", isSynchronous, timeoutMs, pollMs);
+  for (const host of hasSlotsOnStandbys ? standbys : []) {
+    const hasSlots = async () => (await host.value("SELECT count(*) FROM pg_replication_slots")) === "3";
+    await waitFor(`two member slots and the permanent one on ${host.name}`, hasSlots, timeoutMs, pollMs);
+  }
   await primary.value("CREATE TABLE kept AS SELECT generate_series(1, 1000) AS id");
   const inodes = () => hosts.map(({ pgdata }) => statSync(join(pgdata, "base", "1", "PG_VERSION")).ino);
   const originalInodes = inodes();
@@ -171,4 +199,4 @@ test("a Patroni cluster keeps its data, settings, slots and health checks", {
     const { status } = await fetch(`http://${restapi.listen}/primary`, { method: "OPTIONS" });
     assert.equal(status, host.name === successor ? 200 : 503);
   }
-});
+}
