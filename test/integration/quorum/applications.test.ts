@@ -17,6 +17,7 @@ import { inLab } from "../../lab/in-lab.js";
 import { type Dial, outside } from "../../lab/network.js";
 import { ask, names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
+import { sessionEnded } from "../../support/expected-errors.js";
 import { freezeReceivers } from "../../support/freeze.js";
 import { waitForQuorumSet } from "../../support/quorum.js";
 
@@ -152,7 +153,7 @@ inLab("applications in quorum mode", () => {
     const visitors = visit(primary, pooled);
     const receivers = await freezeReceivers(cluster, standbys);
     const finds = (sql: string) => async () => (await ask(cluster, before.primary, sql)).length > 0;
-    const failure = assert.rejects(writer.query("INSERT INTO orders VALUES ('paid')"));
+    const failure = assert.rejects(writer.query("INSERT INTO orders VALUES ('paid')"), sessionEnded);
     await waitFor("the commit to wait", finds("SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"));
     const restart = pgReplica(
       cluster,

@@ -74,7 +74,7 @@ export async function checkContract({
 
   await killFirst();
   await assertSeen(first, { reachable: false, rejecting: false, markerToken: null });
-  await assert.rejects(first.writeRecord());
+  await assert.rejects(first.writeRecord(), { code: "SERVER_UNREACHABLE" });
   assert.deepEqual(
     await second.promote(deadlineMs, 2, 4),
     { timeline: 5, forkLsn: end.lsn },
