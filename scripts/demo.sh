@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Installs pg_replica and runs a three-node cluster on this machine, in a temporary directory and on free ports.
 #   scripts/demo.sh              display the cluster until Ctrl-C
-#   scripts/demo.sh --failover   kill the primary repeatedly, check the data and print the timeline
-#   scripts/demo.sh --quorum     use quorum mode; with --failover, also check that no acknowledged row is lost
+#   scripts/demo.sh --failover   kill the primary three times, and report what a client saw and lost
+#   scripts/demo.sh --quorum     use quorum mode from the start
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
 

@@ -12,47 +12,40 @@ import { type Acknowledgement, ClusterWriter, prepareTable, withClient } from ".
 import type { DemoCluster, DemoNode } from "./demo-cluster.js";
 
 export interface FailoverStep {
-  readonly what: string;
+  /** The time since the fault. */
   readonly afterMs: number;
-  readonly detail: string;
+  readonly text: string;
 }
 
-export interface FailoverResult {
+export interface FailoverResult extends Commits {
   readonly from: string;
   readonly to: string;
   readonly steps: readonly FailoverStep[];
-  readonly checks: readonly string[];
+}
+
+interface Commits {
+  /** The number of commits that were acknowledged during the round. */
+  readonly acknowledged: number;
+  /** How many of those the new primary lacks. */
+  readonly lost: number;
 }
 
 const table = "demo_writes";
+/** The row that no standby receives. The writer's own IDs are positive. */
+const unreplicatedId = 0;
 const deadlineMs = 60_000;
-
-/** @throws Error that says which check failed and what was seen instead */
-export async function runFailoverRounds(
-  cluster: DemoCluster,
-  rounds: number,
-  onRound: (result: FailoverResult) => void,
-  { quorum }: { readonly quorum: boolean } = { quorum: false },
-): Promise<void> {
-  await withWriter(cluster, async (writer) => {
-    for (let round = 1; round <= rounds; round++) onRound(await failoverRound(cluster, writer, round, quorum));
-  });
-}
 
 /**
  * Kills the primary's postmaster just after a commit that no standby has. For asynchronous mode only.
  * @throws Error if an acknowledged row is lost
  */
 export function runCrashRound(cluster: DemoCluster): Promise<FailoverResult> {
-  return withWriter(cluster, async (writer) => {
-    const old = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
-    await waitForWriter(cluster, writer, performance.now());
-    const keptId = 0;
-    await writeUnreplicated(cluster, old, keptId);
+  return withWriter(cluster, async (writer, old) => {
+    await writeUnreplicated(cluster, old);
     const faultWallMs = Date.now();
     const faultMs = performance.now();
     const { token } = await old.view();
-    const pid = old.killPostmaster();
+    old.killPostmaster();
     const witness = cluster.nodes.find((node) => node !== old) as DemoNode;
     const isNew = async () => {
       const view = await witness.view();
@@ -64,32 +57,74 @@ export function runCrashRound(cluster: DemoCluster): Promise<FailoverResult> {
       (write) => write.server === server && write.sentMs >= faultMs,
     ) as Acknowledgement;
     await cluster.waitForHealthy(deadlineMs);
-    const kept = await expectAcknowledged(cluster.node(server), cluster, writer, [keptId]);
-    const how = server === old.name ? "it recovered that row itself" : `its agent handed that row to ${server}`;
-    return {
-      from: old.name,
-      to: server,
-      checks: [`${old.name} had a row that no standby had, and ${how}`, kept],
-      steps: [
-        { what: "fault", afterMs: 0, detail: `SIGKILL of ${old.name}'s postmaster (pid ${pid})` },
-        ...historySteps((await witness.view()).history, faultWallMs),
-        { what: "first write", afterMs: first.ackedMs - faultMs, detail: `acknowledged by ${first.server}` },
-      ],
-    };
+    const commits = await countCommits(cluster, cluster.node(server), writer, [unreplicatedId]);
+    expectNoLoss(commits);
+    const steps = [...historySteps((await witness.view()).history, faultWallMs), firstWriteStep(first, faultMs)];
+    return { from: old.name, to: server, steps, ...commits };
   });
 }
 
-async function withWriter<T>(cluster: DemoCluster, work: (writer: ClusterWriter) => Promise<T>): Promise<T> {
+/**
+ * Kills every process of the primary just after a commit that no standby has, and starts that node again.
+ * @param mode the mode that the cluster is in
+ * @throws Error that says which check failed and what was seen instead
+ */
+export function runHostLossRound(cluster: DemoCluster, mode: "async" | "quorum"): Promise<FailoverResult> {
+  return withWriter(cluster, async (writer, old) => {
+    const logBefore = (await old.logTail(100_000)).length;
+    if (mode === "quorum") await waitForQuorum(cluster, old);
+    const waiting = mode === "quorum" ? await beginUnreplicated(cluster, old) : null;
+    if (waiting === null) await writeUnreplicated(cluster, old);
+    const faultMs = performance.now();
+    const faultWallMs = Date.now();
+    await old.killHost();
+
+    const first = await waitForWriter(cluster, writer, faultMs, old.name);
+    const fresh = cluster.node(first.server);
+    old.startHost();
+    await cluster.waitForHealthy(deadlineMs);
+    const healthyMs = performance.now();
+
+    const log = (await old.logTail(100_000)).slice(logBefore);
+    const rejoined = /^(rewound|rebuilt) from .*$/m.exec(log);
+    if (rejoined?.[1] !== "rewound") {
+      throw new Error(`${old.name} was not rewound (${rejoined?.[0] ?? "its log shows no rejoin"})`);
+    }
+    await expectRowGone(cluster, old, fresh);
+    if (await waiting?.acknowledged) throw new Error(`${old.name} acknowledged a row that no standby had`);
+    const commits = await countCommits(cluster, fresh, writer, waiting === null ? [unreplicatedId] : []);
+    if (mode === "quorum") expectNoLoss(commits);
+    const steps = [
+      ...historySteps((await fresh.view()).history, faultWallMs),
+      firstWriteStep(first, faultMs),
+      { afterMs: healthyMs - faultMs, text: `Node ${old.name} was started again and rewound, and is now a standby.` },
+    ];
+    return { from: old.name, to: fresh.name, steps, ...commits };
+  });
+}
+
+export async function enableQuorumMode(cluster: DemoCluster): Promise<void> {
+  const { pgdata } = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
+  await cluster.run(["config", "set", "pg_replica.synchronous=quorum", "--yes", "-D", pgdata]);
+}
+
+/** Runs `work` once a client is writing to a new table on the primary. */
+async function withWriter<T>(
+  cluster: DemoCluster,
+  work: (writer: ClusterWriter, primary: DemoNode) => Promise<T>,
+): Promise<T> {
   const primary = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
   await withClient(serverConfig(cluster, primary), (client) => client.query(`DROP TABLE IF EXISTS ${table}`));
   await prepareTable(serverConfig(cluster, primary), table);
+  await waitForStandbys(cluster, primary);
   const writer = new ClusterWriter({
     table,
     servers: cluster.nodes.map((node) => ({ name: node.name, config: serverConfig(cluster, node) })),
   });
   writer.start();
   try {
-    return await work(writer);
+    await waitForWriter(cluster, writer, performance.now());
+    return await work(writer, primary);
   } finally {
     await writer.stop();
   }
@@ -99,77 +134,25 @@ export function serverConfig(cluster: DemoCluster, node: DemoNode): pg.ClientCon
   return toClientConfig(cluster.nodeConnectionString(node.name));
 }
 
-async function failoverRound(
-  cluster: DemoCluster,
-  writer: ClusterWriter,
-  round: number,
-  quorum: boolean,
-): Promise<FailoverResult> {
-  const names = cluster.nodes.map((node) => node.name);
-  const old = await cluster.waitForPrimary(names);
-  await waitForWriter(cluster, writer, performance.now());
-  const lostId = -round;
-  const logBefore = (await old.logTail(100_000)).length;
-  if (quorum) await waitForQuorum(cluster, old);
-  const waiting = quorum ? await beginUnreplicated(cluster, old, lostId) : null;
-  if (waiting === null) await writeUnreplicated(cluster, old, lostId);
-  const faultMs = performance.now();
-  const faultWallMs = Date.now();
-  await old.killHost();
-  const checks: string[] = [];
-
-  const first = await waitForWriter(cluster, writer, faultMs, old.name);
-  checks.push(`the multi-host client is writing again, on ${first.server}`);
-  const fresh = cluster.node(first.server);
-  old.startHost();
-  await cluster.waitForHealthy(deadlineMs);
-  const healthyMs = performance.now();
-  checks.push("all three nodes are healthy: one primary, two streaming, three voters");
-
-  const log = (await old.logTail(100_000)).slice(logBefore);
-  const rejoined = /^(rewound|rebuilt) from .*$/m.exec(log);
-  if (rejoined?.[1] !== "rewound") {
-    throw new Error(`${old.name} was not rewound (${rejoined?.[0] ?? "its log shows no rejoin"})`);
-  }
-  checks.push(`${old.name} was rewound`);
-  await expectRowGone(cluster, old, fresh, lostId);
-  checks.push(`the row that only ${old.name} had is gone, and ${old.name} replays what ${fresh.name} writes`);
-  if (waiting !== null) {
-    if (await waiting.acknowledged) throw new Error(`${old.name} acknowledged row ${lostId}, which no standby had`);
-    checks.push("that row was never acknowledged, because its commit waited for a standby");
-    checks.push(await expectAcknowledged(fresh, cluster, writer));
-  }
-  return {
-    from: old.name,
-    to: fresh.name,
-    checks,
-    steps: [
-      { what: "fault", afterMs: 0, detail: `SIGKILL of every process of ${old.name}, as in a power failure` },
-      ...historySteps((await fresh.view()).history, faultWallMs),
-      { what: "first write", afterMs: first.ackedMs - faultMs, detail: `acknowledged by ${first.server}` },
-      {
-        what: "rejoined",
-        afterMs: healthyMs - faultMs,
-        detail: `${old.name} was rewound and streams from ${fresh.name}`,
-      },
-    ],
-  };
+/** Waits until the standbys have the primary's WAL so far, so that a failover cannot lose the table itself. */
+async function waitForStandbys(cluster: DemoCluster, primary: DemoNode): Promise<void> {
+  await withClient(serverConfig(cluster, primary), async (client) => {
+    const { rows } = await client.query<{ lsn: string }>("SELECT pg_current_wal_flush_lsn() AS lsn");
+    const behind = "SELECT FROM pg_stat_replication WHERE flush_lsn < $1";
+    const haveAll = async () => (await client.query(behind, [rows[0]?.lsn])).rowCount === 0;
+    await cluster.waitFor(`the standbys to receive the table ${table}`, haveAll, deadlineMs);
+  });
 }
 
 /** Times each step by its history entry. This is valid because all demo nodes share one wall clock. */
 function historySteps(history: readonly HistoryEntry[], sinceMs: number): FailoverStep[] {
-  const names: Readonly<Record<string, string>> = {
-    release: "detected",
-    begin: "begun",
-    promote: "elected",
-    grant: "granted",
-    opened: "promoted",
-  };
-  return history.flatMap((entry) => {
-    const what = names[entry.kind];
-    if (what === undefined || entry.atMs < sinceMs) return [];
-    return [{ what, afterMs: entry.atMs - sinceMs, detail: entry.text }];
-  });
+  return history
+    .filter(({ kind, atMs }) => (kind === "begin" || kind === "promote") && atMs >= sinceMs)
+    .map(({ atMs, text }) => ({ afterMs: atMs - sinceMs, text }));
+}
+
+function firstWriteStep({ ackedMs, server }: Acknowledgement, faultMs: number): FailoverStep {
+  return { afterMs: ackedMs - faultMs, text: `The client commits again, on ${server}.` };
 }
 
 /** Waits until a server other than `notBy` acknowledges a statement that was sent after `sinceMs`. */
@@ -189,11 +172,11 @@ async function waitForWriter(
 }
 
 /** Commits a row in asynchronous mode with the walsenders frozen, so that no standby receives it. */
-async function writeUnreplicated(cluster: DemoCluster, node: DemoNode, id: number): Promise<void> {
+async function writeUnreplicated(cluster: DemoCluster, node: DemoNode): Promise<void> {
   await withClient(serverConfig(cluster, node), async (client) => {
     const { rows } = await client.query<{ pid: number }>("SELECT pid FROM pg_stat_replication");
     for (const { pid } of rows) process.kill(pid, "SIGSTOP");
-    await client.query(`INSERT INTO ${table} (id) VALUES ($1)`, [id]);
+    await client.query(`INSERT INTO ${table} (id) VALUES ($1)`, [unreplicatedId]);
   });
 }
 
@@ -219,19 +202,18 @@ export async function waitForQuorum(cluster: DemoCluster, node: DemoNode): Promi
 async function beginUnreplicated(
   cluster: DemoCluster,
   node: DemoNode,
-  id: number,
 ): Promise<{ readonly acknowledged: Promise<boolean> }> {
   const config = serverConfig(cluster, node);
   return withClient(config, async (client) => {
     const { rows } = await client.query<{ pid: number }>("SELECT pid FROM pg_stat_replication");
     for (const { pid } of rows) process.kill(pid, "SIGSTOP");
-    const statement = `INSERT INTO ${table} (id) VALUES (${id})`;
+    const statement = `INSERT INTO ${table} (id) VALUES (${unreplicatedId})`;
     const acknowledged = withClient(config, (writer) => writer.query(statement)).then(
       () => true,
       () => false,
     );
     await cluster.waitFor(
-      `the commit of row ${id} to wait for a standby`,
+      `a commit to wait for a standby`,
       async () => {
         const waiting = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query = $1";
         return (await client.query(waiting, [statement])).rowCount === 1 || "it does not";
@@ -242,25 +224,27 @@ async function beginUnreplicated(
   });
 }
 
-async function expectAcknowledged(
-  node: DemoNode,
+/** @param more acknowledged rows that the writer did not insert */
+async function countCommits(
   cluster: DemoCluster,
+  primary: DemoNode,
   writer: ClusterWriter,
-  more: readonly number[] = [],
-): Promise<string> {
+  more: readonly number[],
+): Promise<Commits> {
   const told = [...more, ...writer.acknowledged.map(({ id }) => id)];
-  const { rows } = await withClient(serverConfig(cluster, node), (client) =>
+  const { rows } = await withClient(serverConfig(cluster, primary), (client) =>
     client.query<{ id: string }>(`SELECT id FROM ${table}`),
   );
   const there = new Set(rows.map(({ id }) => Number(id)));
-  const lost = told.filter((id) => !there.has(id));
-  if (lost.length > 0)
-    throw new Error(`${lost.length} of ${told.length} acknowledged rows are gone: ${lost.slice(0, 5)}`);
-  return `all ${told.length} acknowledged rows are present`;
+  return { acknowledged: told.length, lost: told.filter((id) => !there.has(id)).length };
 }
 
-async function expectRowGone(cluster: DemoCluster, old: DemoNode, fresh: DemoNode, lostId: number): Promise<void> {
-  const probe = lostId * 1_000_000;
+function expectNoLoss({ acknowledged, lost }: Commits): void {
+  if (lost > 0) throw new Error(`${lost} of ${acknowledged} acknowledged rows are gone`);
+}
+
+async function expectRowGone(cluster: DemoCluster, old: DemoNode, fresh: DemoNode): Promise<void> {
+  const probe = -1;
   await withClient(serverConfig(cluster, fresh), (client) =>
     client.query(`INSERT INTO ${table} (id) VALUES ($1)`, [probe]),
   );
@@ -269,26 +253,14 @@ async function expectRowGone(cluster: DemoCluster, old: DemoNode, fresh: DemoNod
       `${old.name} to replay a row of ${fresh.name} and not to have its own`,
       async () => {
         const { rows } = await client.query<{ id: string }>(`SELECT id FROM ${table} WHERE id IN ($1, $2)`, [
-          lostId,
+          unreplicatedId,
           probe,
         ]);
         const ids = rows.map((row) => Number(row.id));
-        if (ids.includes(lostId)) throw new Error(`row ${lostId}, which was never replicated, is still on ${old.name}`);
+        if (ids.includes(unreplicatedId)) throw new Error(`the row that was never replicated is still on ${old.name}`);
         return ids.includes(probe) || `row ${probe} has not arrived`;
       },
       deadlineMs,
     ),
   );
-}
-
-export function describeRound(result: FailoverResult): string {
-  const width = Math.max(...result.steps.map((step) => step.what.length));
-  const steps = result.steps.map(
-    (step) => `  ${step.what.padEnd(width)}  ${step.afterMs.toFixed(0).padStart(6)} ms  ${step.detail}`,
-  );
-  return [
-    result.from === result.to ? `crash of ${result.from}` : `failover from ${result.from} to ${result.to}`,
-    ...steps,
-    ...result.checks.map((check) => `  ok: ${check}`),
-  ].join("\n");
 }

@@ -1,4 +1,4 @@
-/** `demo`: a real cluster on this machine, shown live until Ctrl-C. */
+/** `demo`: a real cluster on this machine, shown live until Ctrl-C or put through failures. */
 
 import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -8,7 +8,7 @@ import { describeError } from "../../control/errors.js";
 import { showCluster } from "../cluster-output.js";
 import type { Terminal } from "../output/terminal.js";
 import { createDemoCluster, type DemoCluster } from "./demo-cluster.js";
-import { describeRound, runCrashRound, runFailoverRounds } from "./demo-failover.js";
+import { interruption, tellFailovers } from "./demo-story.js";
 
 export interface DemoFlags {
   readonly directory?: string;
@@ -29,19 +29,27 @@ export async function runDemo(flags: DemoFlags, terminal: Terminal): Promise<voi
   const cluster = await createDemoCluster({
     directory,
     bindir: flags.bindir,
-    settings: { "pg_replica.synchronous": flags.quorum === true ? "quorum" : "async" },
+    names: ["db1", "db2", "db3"],
+    settings: flags.quorum === true ? { "pg_replica.synchronous": "quorum" } : {},
     onStep: (text) => terminal.note(text),
   });
   try {
     await untilStopped(cluster.start(), stop.signal);
     if (flags.failover === true) {
-      await showFailovers(cluster, terminal, flags.quorum === true);
+      if (stop.signal.aborted) throw interruption();
+      terminal.print(await describe(cluster, terminal));
+      await tellFailovers(cluster, flags.quorum === true, terminal, stop.signal);
       return;
     }
+    const stopper = terminal.interactive ? "Ctrl-C" : `"kill ${process.pid}"`;
+    const help = [
+      ` Connect:     psql '${cluster.connectionString()}'`,
+      ` ${stopper} stops the servers${flags.directory === undefined ? " and removes them" : ""}.`,
+    ];
     while (!stop.signal.aborted) {
       const text = await describe(cluster, terminal);
       terminal.clear();
-      terminal.print(text);
+      terminal.print([text, ...help].join("\n"));
       await sleep(refreshMs, undefined, { signal: stop.signal }).catch(() => undefined);
     }
   } finally {
@@ -49,15 +57,6 @@ export async function runDemo(flags: DemoFlags, terminal: Terminal): Promise<voi
     await (flags.directory === undefined ? cluster.destroy() : cluster.stop());
     process.off("SIGINT", onSignal).off("SIGTERM", onSignal);
   }
-}
-
-/** The second round kills the node that the first one promoted. */
-async function showFailovers(cluster: DemoCluster, terminal: Terminal, quorum: boolean): Promise<void> {
-  terminal.print(await describe(cluster, terminal));
-  if (!quorum) terminal.print(`\n${describeRound(await runCrashRound(cluster))}`);
-  await runFailoverRounds(cluster, 2, (result) => terminal.print(`\n${describeRound(result)}`), { quorum });
-  terminal.print(`\n${await describe(cluster, terminal)}`);
-  terminal.print("\nAll checks passed in both failovers.");
 }
 
 /** Waits for `work`, but returns early after Ctrl-C. */
@@ -74,7 +73,7 @@ async function describe(cluster: DemoCluster, terminal: Terminal): Promise<strin
     try {
       const view = await node.view();
       const table = showCluster(view, { format: "pretty", colors: terminal.colors });
-      return `${table}\n\n psql '${cluster.connectionString()}'\n Ctrl-C stops the servers and removes them.`;
+      return `${table}\n\n Status page: http://${node.address}:${node.httpPort}/`;
     } catch (error) {
       problems.push(`${node.name}: ${describeError(error)}`);
     }

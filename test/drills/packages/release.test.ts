@@ -79,6 +79,6 @@ describe("a complete release", { skip: containerProblem }, () => {
       await machine.run("dpkg-query --show pg-replica-proxy postgresql-15-pg-replica"),
       `pg-replica-proxy\t${version}-1.deb13\npostgresql-15-pg-replica\t${update}`,
     );
-    assert.match(await machine.run("pg_replica demo --failover"), /ok: \w was rewound/);
+    assert.match(await machine.run("pg_replica demo --failover"), /All checks passed/);
   });
 });

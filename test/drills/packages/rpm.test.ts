@@ -25,7 +25,7 @@ test("the RPM installs, fails over, and can be replaced and erased", on(debian12
   await machine.run("for step in install reinstall; do rpm --$step --nodeps /packages/pg_replica_15-*.rpm; done");
   const unit = await machine.run("cat /usr/lib/systemd/system/pg_replica.service");
   assert.match(unit, /PGDATA=\/var\/lib\/pgsql\/pg_replica\nEnvironment=PGBIN=\/usr\/pgsql-15\/bin\n/);
-  assert.match(await machine.run("pg_replica demo --failover"), /ok: \w was rewound/);
+  assert.match(await machine.run("pg_replica demo --failover"), /All checks passed/);
   await machine.run("rpm --install --nodeps /packages/*-proxy-*.rpm; rpm --erase pg_replica_15; pg_replica --version");
   assert.equal(
     await machine.run(

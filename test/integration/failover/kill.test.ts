@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import pg from "pg";
-import { runFailoverRounds, serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { runHostLossRound, serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { failoverTimeoutMs, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor, waitForText } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
@@ -16,9 +16,8 @@ import { configure, setCrashRecoveryTimeout } from "../../support/settings.js";
 const { scenario, underLoad } = useCluster();
 
 underLoad("a primary whose host dies is replaced, and rewound without its unreplicated rows", async (cluster, load) => {
-  const primaries: string[] = [];
-  await runFailoverRounds(cluster, 1, ({ from, to }) => primaries.push(`${from} to ${to}`));
-  assert.equal(primaries.length, 1);
+  const { from, to } = await runHostLossRound(cluster, "async");
+  assert.notEqual(to, from);
   await settle(load, "unreplicated");
 });
 

@@ -6,7 +6,7 @@ import { spawnSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { runFailoverRounds } from "../../../src/cli/demo/demo-failover.js";
+import { runHostLossRound } from "../../../src/cli/demo/demo-failover.js";
 import { replicationRoleSql } from "../../../src/postgres/client/replication-role.js";
 import { major } from "../../harness/installation.js";
 import { failoverTimeoutMs, useCluster } from "../../harness/scenario.js";
@@ -59,7 +59,7 @@ underLoad("a failed primary is replaced and rewound without a superuser connecti
      CREATE FUNCTION public.pg_read_binary_file(text, int, int, boolean) RETURNS bytea LANGUAGE sql
        AS 'INSERT INTO public.trap VALUES (1); SELECT pg_catalog.pg_read_binary_file($1, $2::bigint, $3::bigint, $4)'`,
   );
-  await runFailoverRounds(cluster, 1, () => undefined);
+  await runHostLossRound(cluster, "async");
   await settle(load, "unreplicated");
   await expectRole(cluster, role);
   const logs = (await Promise.all(cluster.nodes.map((node) => node.logTail(Number.MAX_SAFE_INTEGER)))).join("\n");
