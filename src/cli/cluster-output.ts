@@ -8,6 +8,7 @@ import { describeUnfinishedSwitchover } from "../control/api/switchover-timeline
 import { bracketed } from "../control/api/view.js";
 import { isAboutSlowPrimary } from "../control/server/speed.js";
 import type { MemberView, NodeView } from "../control/view/node-view.js";
+import { withAlignedPositions } from "../control/view/positions.js";
 import { describeUpstream, healthyPrimary, leadingMember, standbyLeaderOf } from "../control/view/progress.js";
 import { replicationTree } from "../control/view/tree.js";
 import { differingVersions, pendingChanges } from "../control/view/versions.js";
@@ -29,8 +30,9 @@ function sorted(view: NodeView): MemberView[] {
 
 export function showCluster(view: NodeView, options: ShowOptions): string {
   const members = sorted(view);
+  const shown = { ...view, members: withAlignedPositions(view) };
   return formatted(options.format, clusterData(view, members), [Object.keys(dataOf), members.map(memberData)], () =>
-    prettyCluster(view, members, options),
+    prettyCluster(shown, sorted(shown), options),
   );
 }
 

@@ -2,10 +2,11 @@
 
 import { type Diagnosis, diagnose } from "../control/api/diagnosis.js";
 import { describeOutlook, failoverOutlook } from "../control/api/outlook.js";
-import { type DoctorVerdict, groupByCause, type Problem, verdictsOf } from "../control/api/problems.js";
+import { type DoctorVerdict, groupByCause, type Problem, verdictsOf, writesVerdict } from "../control/api/problems.js";
 import type { HistoryEntry } from "../control/state/control-state.js";
 import { formatToken } from "../control/values/token.js";
 import type { MemberView, NodeView } from "../control/view/node-view.js";
+import { withAlignedPositions } from "../control/view/positions.js";
 import { describeUpstream, standbyLeaderOf, whyNotPromoted } from "../control/view/progress.js";
 import { differingVersions } from "../control/view/versions.js";
 import type { PageCards } from "./features.js";
@@ -56,6 +57,8 @@ export interface PageReadiness {
   /** This field and the next are absent if the page has reconnected to a node before 0.7.0. */
   readonly verdicts?: readonly DoctorVerdict[];
   readonly problems?: readonly PageProblem[];
+  /** The line that precedes the verdicts while the primary accepts writes. */
+  readonly writes?: string;
 }
 
 export interface PageState extends PageCards {
@@ -143,9 +146,9 @@ export function pageState(fullView: NodeView, takesChanges: boolean, nowMs: numb
     leaseRemainingMs: own ? view.self.leaseRemainingMs : (primary?.leaseRemainingMs ?? null),
     // A node reports itself as primary only while its lease is open.
     writable: own ? isWritablePrimary(view) : primary !== undefined && (primary.leaseRemainingMs ?? 0) > 0,
-    members: view.members.map((member) => ({
+    members: withAlignedPositions(view).map((member) => ({
       ...pageMember(member, view.members),
-      ...(member === standbyLeaderOf(view) && { isStandbyLeader: true }),
+      ...(member.id === standbyLeaderOf(view)?.id && { isStandbyLeader: true }),
     })),
     readiness: pageReadiness(view, findings),
     ...(operation && { operation: operationBody(operation) }),
@@ -162,11 +165,13 @@ export function pageState(fullView: NodeView, takesChanges: boolean, nowMs: numb
 function pageReadiness(view: NodeView, findings: readonly Diagnosis[]): PageReadiness {
   const outlook = failoverOutlook(view);
   const problems = groupByCause(findings);
+  const writes = writesVerdict(view, outlook, problems);
   return {
     ready: outlook.ready,
     summary: describeOutlook(outlook),
     findings,
     verdicts: verdictsOf(view, outlook, problems),
+    ...(writes && { writes: writes.text }),
     problems: problems.map(({ level, cause: { node, problem }, fixes, effects }) => ({
       level,
       node,

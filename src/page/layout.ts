@@ -74,7 +74,7 @@ export function roleText(member: PageMember): string {
     case "witness":
       return "Witness";
     case "stopped":
-      return member.state === "unreachable" ? "Unreachable" : "Stopped";
+      return "Stopped";
     case "standby":
       if (member.isStandbyLeader) return "Standby leader";
       return member.syncState === "quorum" || member.syncState === "sync" ? "Quorum standby" : "Replica";
@@ -103,6 +103,12 @@ export function pill(state: PageState): { readonly text: string; readonly tone: 
   if (state.paused) return { text: "failover paused", tone: "warn" };
   const troubled = state.members.some((member) => memberTone(member) !== "idle" && memberTone(member) !== "good");
   return troubled ? { text: "degraded", tone: "warn" } : { text: "healthy", tone: "good" };
+}
+
+/** Names the mode that is in force, which decides whether a failover can lose commits. */
+export function modeText({ synchronous, upstream }: PageState): string {
+  if (upstream !== undefined) return "Standby cluster";
+  return synchronous === "quorum" ? "Quorum mode" : "Asynchronous mode";
 }
 
 /** Summarizes the cluster's state. Screen readers read this text aloud when it changes. */
@@ -142,7 +148,7 @@ export function headline(state: PageState): string {
         return `${state.primary ?? "The primary"} was the last primary and no longer accepts writes.${gone}`;
       const follow = `${streaming} of ${standbys.length} standbys ${standbys.length === 1 ? "is" : "are"} streaming.`;
       const paused = state.paused ? " Automatic failover is paused." : "";
-      return `${state.primary} is the primary and accepts writes; ${follow}${gone}${paused}`;
+      return `${state.primary} is the primary, and ${follow}${gone}${paused}`;
     }
   }
 }

@@ -5,7 +5,7 @@ import { localTime, showCards } from "./cards.js";
 import { Connection } from "./connection.js";
 import { byId, element, hasChanged, setText, setTone } from "./dom.js";
 import { lastChangeText } from "./last-change.js";
-import { eventTone, headline, lagText, pill, roleText, secondsText } from "./layout.js";
+import { eventTone, headline, lagText, modeText, pill, roleText, secondsText } from "./layout.js";
 import { showOperation } from "./operation.js";
 import { Plots } from "./plots.js";
 import { showReadiness } from "./readiness.js";
@@ -27,6 +27,7 @@ const connection = new Connection({
     setTone(byId("pill"), tone);
     setText(byId("headline"), headline(state));
     showReadiness(state.readiness);
+    setText(byId("mode"), modeText(state));
     showOperation(state.operation);
     showCards(state);
     showFacts(state);

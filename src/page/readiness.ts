@@ -9,11 +9,11 @@ export function showReadiness(readiness: PageState["readiness"]): void {
   if (!hasChanged(byId("readiness"), readiness)) return;
   byId("readiness").hidden = readiness === undefined;
   if (readiness === undefined) return;
-  const { summary, findings, verdicts = [{ text: summary }] } = readiness;
+  const { summary, findings, writes, verdicts = [{ text: summary }] } = readiness;
   const problems = readiness.problems ?? findings.map((finding) => ({ ...finding, fixes: [finding.fix], effects: [] }));
   const worst = problems.find(({ level }) => level !== "unknown");
-  setText(byId("outlook"), verdicts.map(({ text }) => text).join("\n"));
-  setTone(byId("outlook"), worst === undefined ? "good" : tones[worst.level]);
+  setText(byId("outlook"), [...(writes === undefined ? [] : [writes]), ...verdicts.map(({ text }) => text)].join("\n"));
+  setTone(byId("verdict"), worst === undefined ? "good" : tones[worst.level]);
   byId("findings").replaceChildren(...problems.map(problemItem));
 }
 

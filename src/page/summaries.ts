@@ -1,4 +1,4 @@
-/** The words and tones for poolers, archiving, slots and pending work. Pure. */
+/** The words and tones for proxies, archiving, slots and pending work. Pure. */
 import type { PageState } from "../http/page-model.js";
 import type { PageSlot } from "../http/page-retention.js";
 import { bytesText, type Tone } from "./layout.js";
@@ -30,7 +30,7 @@ export function poolerSummary({ poolers, node }: PageState): Summary | null {
   const registered = keys === 1 ? "A pooler key is" : `${keys} pooler keys are`;
   return {
     status: { text: "none connected", tone: "idle" },
-    lines: [`${registered} registered, but no pooler is connected to ${node}.`],
+    lines: [`${registered} registered, but no proxy is connected to ${node}.`],
   };
 }
 

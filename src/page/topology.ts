@@ -37,6 +37,8 @@ export class Topology {
       this.#edges,
       this.#nodes,
     );
+    // Nothing is known about the primary until the first state arrives.
+    this.#ghost.style.display = "none";
     parent.append(this.#svg);
   }
 
@@ -91,7 +93,7 @@ function makeBox(name: string): Box {
   const tag = svg("g", { class: "tag" }, roleBox, role);
   const nameText = svg("text", { class: "name", x: 14, y: 28 }, name);
   const shortened = Math.min(name.length, 12);
-  tag.setAttribute("transform", `translate(${24 + shortened * 10} 13)`);
+  tag.setAttribute("transform", `translate(${28 + shortened * 10} 13)`);
   const group = svg(
     "g",
     { class: "node", "data-member": name },

@@ -3,7 +3,13 @@
 import { examine, withFindings } from "../../agent/commands/examination.js";
 import { type Diagnosis, diagnose } from "../../control/api/diagnosis.js";
 import { describeOutlook, failoverOutlook } from "../../control/api/outlook.js";
-import { type DoctorVerdict, groupByCause, type Problem, verdictsOf } from "../../control/api/problems.js";
+import {
+  type DoctorVerdict,
+  groupByCause,
+  type Problem,
+  verdictsOf,
+  writesVerdict,
+} from "../../control/api/problems.js";
 import { siteLosses } from "../../control/api/site-loss.js";
 import { promotionOutlook } from "../../control/standby/outlook.js";
 import { bySeverity, type Finding, skipped } from "../../control/values/findings.js";
@@ -75,8 +81,11 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
     ...cliFeatures.merge((feature) => feature.doctor?.(view)?.data),
     ...(promotion && { promotion }),
   };
+  const writes = writesVerdict(view, outlook, problems);
   const heading = [
-    verdicts.map(({ level, text }) => paintFor(level, terminal)(printable(text))).join("\n"),
+    [...(writes === null ? [] : [writes]), ...verdicts]
+      .map(({ level, text }) => paintFor(level, terminal)(printable(text)))
+      .join("\n"),
     ...sites.map(({ text }) => printable(text)),
   ];
   const passed = `All ${problems.length === 0 ? "" : "other "}checks passed on ${printable(members.map(({ name }) => name).join(", "))}.`;

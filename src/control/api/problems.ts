@@ -1,8 +1,10 @@
 /** Arranges the findings for a person: one entry for each cause, and verdicts that begin with the worst truth. */
 
+import { majorityOf } from "../state/queries.js";
 import { bySeverity, type Finding } from "../values/findings.js";
 import { byOrder } from "../values/order.js";
 import type { NodeView } from "../view/node-view.js";
+import { hasVote, healthyPrimary } from "../view/progress.js";
 import type { Diagnosis } from "./diagnosis.js";
 import { describeOutlook, isAgentAlive, type Outlook, wouldTakeLong } from "./outlook.js";
 
@@ -87,6 +89,34 @@ export function verdictsOf(view: NodeView, outlook: Outlook, problems: readonly 
   if (unrestorable?.level === "warning") add("warning", `Nothing can be restored yet: ${unrestorable.problem}.`);
   if (outlook.ready) add(wouldTakeLong(outlook) ? "warning" : "ok", describeOutlook(outlook));
   return verdicts;
+}
+
+/**
+ * Says that the primary accepts writes, and whether that is in danger. People read this line before the `verdicts`.
+ * Returns null in a standby cluster, and if writes may have stopped, which the first verdict then says.
+ */
+export function writesVerdict(view: NodeView, outlook: Outlook, problems: readonly Problem[]): DoctorVerdict | null {
+  const primary = healthyPrimary(view);
+  const blocksWrites = ({ cause, parts }: Problem) => [cause, ...parts].some(({ blocks }) => blocks.includes("writes"));
+  if (primary === undefined || view.isStopped || view.self.state === "removed" || problems.some(blocksWrites))
+    return null;
+  const accepts = `${primary.name} accepts writes`;
+  if (!outlook.ready) return { level: "error", text: `${accepts}, but ${describeDanger(view, problems)}.` };
+  return problems.some(({ level }) => level === "error")
+    ? { level: "error", text: `${accepts}, but the cluster has a problem.` }
+    : { level: "ok", text: `${accepts}.` };
+}
+
+/** For a cluster that could not fail over. A silent node is not called down if a broken link explains its silence. */
+function describeDanger(view: NodeView, problems: readonly Problem[]): string {
+  const voters = view.members.filter(hasVote);
+  const isCause = (name: string) => problems.some(({ cause }) => cause.node === name && cause.check === "node");
+  const down = voters.filter((voter) => !isAgentAlive(voter, view) && isCause(voter.name)).map(({ name }) => name);
+  if (down.length === 0 || voters.length - down.length > majorityOf(voters.length))
+    return "would not be replaced if it failed";
+  return down.length === 1
+    ? `a second failure would stop them: ${down[0]} is down`
+    : `another failure would stop them: ${down.join(" and ")} are down`;
 }
 
 /** True if the cluster could have a working primary that this node does not hear. */

@@ -84,7 +84,7 @@ scenario("the passphrase is in no output, and doctor and the metrics show the ba
   for (const text of texts) assert.ok(!text.includes(passphrase));
   assert.match(metrics, /^pg_replica_backup_recoverable\{.*\} 1$/m);
   assert.match(doctor, /Last backup: .*F\)\nLast verification: none\nRecoverable: +\d/);
-  assert.doesNotMatch(doctor, /\(backup\)/);
+  assert.doesNotMatch(doctor, /\(backup\)|takes no backups/);
 });
 
 scenario("a backup that a failover interrupts is taken once, by the new primary", async (cluster) => {
@@ -157,7 +157,10 @@ scenario("backup verify writes nothing to the repository, and notices a damaged 
     ["verify"],
   );
   const doctor = await pgReplica(cluster, standby, "doctor");
-  assert.match(doctor.out, /^The backups cannot be relied on: the verification of .* did not complete/);
+  assert.match(
+    doctor.out,
+    /^\w accepts writes, but .*\nThe backups cannot be relied on: the verification of .* did not complete/,
+  );
   assert.equal(doctor.code, 2);
 });
 

@@ -98,7 +98,10 @@ scenario(
     const { out, err } = await pgReplica(cluster, "a", "backup", "list");
     assert.match(out, /there are no backups/);
     assert.match(err, /I cannot be restored/);
-    await doctorReports(cluster, /^The backups cannot be relied on.*ERROR node a \(backup\) .*have been removed from/);
+    await doctorReports(
+      cluster,
+      /^\w accepts writes, but [^.]*\. The backups cannot be relied on.*ERROR node a \(backup\) .*have been removed from/,
+    );
   },
 );
 

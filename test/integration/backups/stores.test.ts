@@ -74,7 +74,10 @@ async function failOverInOutage(cluster: DemoCluster, { service, repository, sec
     );
   await waitForFindings("the outage to be noticed", (checks) => checks.includes("backup"));
   const { out: doctor } = await pgReplica(cluster, primary, "doctor");
-  assert.match(doctor.replace(/\s+/g, " "), /^The backups cannot be relied on.*unable to connect to '127\.0\.0\.1:/);
+  assert.match(
+    doctor.replace(/\s+/g, " "),
+    /^\w accepts writes, but [^.]*\. The backups cannot be relied on.*unable to connect to '127\.0\.0\.1:/,
+  );
 
   await service.start();
   await addRow(cluster, 3);

@@ -256,7 +256,11 @@ scenario("a restarted old primary is not a replica until it has been rewound", a
   assert(findings.some(({ node, level }) => node === "a" && level === "error"));
   assert.equal(findings.find(({ check }) => check === "failover")?.part_of?.node, "a");
   const report = async () => (await pgReplica(cluster, primary.name, "doctor")).out;
-  await waitForMatch(report, /^Failover would not work now(?:(?!ERROR)[\s\S])*ERROR node a \(node\)(?![\s\S]*ERROR)/);
+  assert.match(await report(), /^pg_replica takes no backups of this cluster.*pg_replica backup setup --repo/m);
+  await waitForMatch(
+    report,
+    /^\w accepts writes, but a second failure would stop them: a is down\.\nFailover would not work now(?:(?!ERROR)[\s\S])*ERROR node a \(node\)(?![\s\S]*ERROR)/,
+  );
 
   const status = (path: string) => http("a", path).then((response) => String(response.status), String);
   await withLines(primary.name, "pg_hba.conf", "host all all all reject", async () => {

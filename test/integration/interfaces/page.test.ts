@@ -26,7 +26,7 @@ const deadlineMs = 30_000;
 let browser: Browser;
 // Starting a browser overloads the machine, so do it before the cluster runs.
 const settings = { wal_level: "logical", archive_mode: "on", archive_command: copyTo("../archive") };
-const { scenario } = useCluster({ failoverTimeoutMs: 6000, settings }, async () => {
+const { scenario } = useCluster({ names: ["db1", "db2", "db3"], failoverTimeoutMs: 6000, settings }, async () => {
   browser = await launchBrowser();
   if (images !== null) await mkdir(images, { recursive: true });
 });
@@ -87,8 +87,11 @@ async function describePage(page: Page): Promise<string> {
   return `the pill showed: ${pills}; the last action showed: "${result}"; the focus is on ${await focusOf(page)}`;
 }
 
-async function shoot(page: Page, name: string): Promise<void> {
-  await page.screenshot({ fullPage: true, ...(images === null ? {} : { path: join(images, `${name}.png`) }) });
+/** The picture ends just below the element `last`. */
+async function shoot(page: Page, name: string, last: string): Promise<void> {
+  const { y, height } = (await page.locator(last).boundingBox()) ?? assert.fail(`${last} is not visible`);
+  const clip = { x: 0, y: 0, width: page.viewportSize()?.width ?? 0, height: y + height + 14 };
+  await page.screenshot({ fullPage: true, clip, ...(images === null ? {} : { path: join(images, `${name}.png`) }) });
 }
 
 /** Playwright's `waitForFunction` calls `eval` from its second attempt on, which the page's policy forbids. */
@@ -121,10 +124,10 @@ async function standbysOf(cluster: DemoCluster): Promise<{ primary: string; stan
   return { primary, standby, other };
 }
 
-scenario("the page shows poolers, slots and archiving as they appear", async (cluster) => {
+scenario("the page shows proxies, slots and archiving as they appear", async (cluster) => {
   const { primary, standby } = await standbysOf(cluster);
   await onPage(cluster, standby, async (page) => {
-    await sees(page, "#poolers", "pg_replica proxy setup");
+    await sees(page, "#poolers", /Proxies.*pg_replica proxy setup/s);
     assert.equal(await page.locator("#slots").isVisible(), false);
     await ask(cluster, primary, "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')");
     await ask(cluster, primary, "SELECT pg_create_physical_replication_slot('barman', true)");
@@ -166,8 +169,9 @@ scenario(
         async (page) => {
           await sees(page, "#pill", "healthy");
           await sees(page, "h1", "orders");
-          await sees(page, "#outlook", "Failover would work now");
-          await sees(page, "#headline", `${primary} is the primary and accepts writes; 2 of 2 standbys are streaming.`);
+          await sees(page, "#outlook", new RegExp(`^${primary} accepts writes\\.\\sFailover would work now`));
+          await sees(page, "#mode", "Asynchronous mode");
+          await sees(page, "#headline", `${primary} is the primary, and 2 of 2 standbys are streaming.`);
           await sees(page, `.node[data-member=${primary}]`, "Primary");
           for (const name of [standby, other]) {
             await sees(page, `.edge[data-to=${name}]`, / B/);
@@ -177,7 +181,7 @@ scenario(
           await waitInPage(page, `document.querySelectorAll(".plot canvas").length === 2`);
           await sees(page, "#last-change", `Node ${primary} has been the primary since`);
           assert.equal(await page.locator("#facts").isVisible(), false);
-          await shoot(page, `page-${scheme}`);
+          await shoot(page, `page-${scheme}`, "#members");
           await expectFitsPhone(page, scheme);
           await page.locator("summary").click();
           await sees(page, "#facts", /Term.*Token.*Lease left/);
@@ -189,6 +193,16 @@ scenario(
   },
 );
 
+scenario("the page draws no missing primary while it connects", async (cluster) => {
+  await onPage(cluster, (await standbysOf(cluster)).standby, async (page) => {
+    await page.route(/\/events$/, () => undefined);
+    await page.reload();
+    await sees(page, "#pill", "connecting");
+    await page.locator(".ghost").waitFor({ state: "attached" });
+    assert.equal(await page.locator(".ghost").isVisible(), false);
+  });
+});
+
 scenario("the page follows a failover without a reload", async (cluster) => {
   const before = await standing(cluster);
   const { primary, standby, other } = await standbysOf(cluster);
@@ -197,15 +211,15 @@ scenario("the page follows a failover without a reload", async (cluster) => {
     // Otherwise the failover can begin and end between two updates of the page.
     const trap = await trapPromotion(cluster, [standby, other], "waits");
     await cluster.node(primary).killHost();
-    await sees(page, "#rows tr", "Unreachable");
+    await sees(page, "#rows tr", /Stopped.*unreachable/);
     await sees(page, "#pill", "failover in progress");
     await sees(page, "#outlook", "No node accepts writes");
     await expectAccessible(page, "during the failover");
     trap.thaw();
     const next = await cluster.waitForPrimary([standby, other]);
-    await sees(page, "#headline", `${next.name} is the primary and accepts writes`);
+    await sees(page, "#headline", `${next.name} is the primary, and`);
     await sees(page, `#rows tr[data-member=${next.name}]`, "Primary");
-    await sees(page, `#rows tr[data-member=${primary}]`, /Unreachable/);
+    await sees(page, `#rows tr[data-member=${primary}]`, /Stopped.*unreachable/);
     await sees(page, "#events li", `promote`);
     await sees(page, "#last-change", `failover from ${primary} to ${next.name}`);
     await sees(page, `#rows tr[data-member=${next.name === standby ? other : standby}]`, /Replica.*streaming/);
@@ -214,8 +228,13 @@ scenario("the page follows a failover without a reload", async (cluster) => {
       "#findings li",
       new RegExp(`${primary}: the agent is unreachable.*Also: a failover would not work`),
     );
+    await sees(
+      page,
+      "#outlook",
+      `${next.name} accepts writes, but a second failure would stop them: ${primary} is down.`,
+    );
     await waitInPage(page, `document.querySelectorAll("#findings [data-tone=bad]").length === 1`);
-    await shoot(page, "page-failover");
+    await shoot(page, "page-failover", ".events");
     await trap.remove();
     cluster.node(primary).startHost();
     await sees(page, "#pill", "healthy");
@@ -255,7 +274,7 @@ scenario("pause, resume and switchover work with the token, using only the keybo
     await page.keyboard.press("Enter");
     await sees(page, "#result", `Successfully switched over to "${standby}"`);
     await sees(page, "#last-change", `switchover from ${before.primary} to ${standby}`);
-    await sees(page, "#headline", `${standby} is the primary and accepts writes`);
+    await sees(page, "#headline", `${standby} is the primary, and`);
   });
   await cluster.waitForHealthy();
   const after = await standing(cluster);
@@ -312,7 +331,7 @@ scenario("the page reports a lost connection, falls back to another node, and re
     assert(await page.locator("#pause").isDisabled());
     await page.context().unroute(/\/events$/);
     await sees(page, "#from", "the node that served this page is unreachable");
-    await sees(page, `#rows tr[data-member=${standby}]`, "Unreachable");
+    await sees(page, `#rows tr[data-member=${standby}]`, /Stopped.*unreachable/);
     await page.locator("#banner").waitFor({ state: "hidden" });
     cluster.node(standby).startHost();
     await sees(page, "#from", new RegExp(`^reported by ${standby}$`));

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { newOperation } from "../../../src/control/operations/progress.js";
 import { EventStream } from "../../../src/http/event-stream.js";
 import { memberOrigin, pageState } from "../../../src/http/page-model.js";
-import { headline, layOut, memberTone, pill } from "../../../src/page/layout.js";
+import { headline, layOut, memberTone, modeText, pill } from "../../../src/page/layout.js";
 import { waitFor } from "../../harness/wait.js";
 import { createApp } from "./app.js";
 import { fakeMember, primaryView, standbyView } from "./fake-view.js";
@@ -121,7 +121,7 @@ test("the diagram shows the primary on top, arrows to its standbys, and a gap fo
 test("the summary covers a healthy cluster, a pause, a failover and a lost majority", () => {
   const state = pageState(primaryView(), true);
   assert.deepEqual(pill(state), { text: "healthy", tone: "good" });
-  assert.equal(headline(state), "a is the primary and accepts writes; 2 of 2 standbys are streaming.");
+  assert.equal(headline(state), "a is the primary, and 2 of 2 standbys are streaming.");
   assert.equal(pill({ ...state, paused: true }).text, "failover paused");
   assert.equal(pill({ ...state, phase: "recruit" }).text, "failover in progress");
   assert.equal(pill({ ...state, quorum: false }).tone, "bad");
@@ -133,6 +133,11 @@ test("the summary covers a healthy cluster, a pause, a failover and a lost major
   assert.match(headline(degraded), /1 of 2 standbys are streaming\. c is down\./);
   assert(degraded.members[2] !== undefined);
   assert.equal(memberTone(degraded.members[2]), "bad");
+});
+
+test("the page names the mode that is in force", () => {
+  assert.equal(modeText(pageState(primaryView({ synchronous: "async" }), false)), "Asynchronous mode");
+  assert.equal(modeText(pageState(primaryView({ synchronous: "quorum" }), false)), "Quorum mode");
 });
 
 test("a cluster that an operation has stopped is not shown as failed", () => {

@@ -19,6 +19,9 @@ import { backupReport, describeBackups } from "../state/view.js";
 import type { JobFlags } from "./jobs.js";
 import type { BackupSetupFlags } from "./setup.js";
 
+const noBackupsNote =
+  "pg_replica takes no backups of this cluster. Unless another tool does, set them up: pg_replica backup setup --repo LOCATION";
+
 export const cli: CliPart = {
   commands: { data: addBackupCommands },
   examples: {
@@ -29,13 +32,16 @@ export const cli: CliPart = {
     "backup cancel": ["operating/backups.md#taking-and-listing-backups", "pg_replica backup cancel"],
     "backup disable": ["operating/backups.md#setting-up", "pg_replica backup disable"],
   },
-  doctor: ({ backups, standbyCluster }) =>
-    backups && {
+  doctor({ backups, standbyCluster }) {
+    // Not a warning, because an operator may take backups with another tool.
+    if (backups === undefined) return standbyCluster ? undefined : { data: {}, lines: [noBackupsNote] };
+    return {
       data: { backups: backupReport(backups) },
       lines: standbyCluster
         ? ['A standby cluster takes no backups. "pg_replica backup list" shows its earlier ones.']
         : describeBackups(backups),
-    },
+    };
+  },
   leaving: async () => (await import("./leaving.js")).leaving,
   repositoryFiller: async (...args) => (await import("./join.js")).repositoryFiller(...args),
   cloneRepository: { isSetUp: (pgdata) => nodeRepository(pgdata) !== null, open: () => import("./from-repository.js") },

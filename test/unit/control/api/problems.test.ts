@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { diagnose } from "../../../../src/control/api/diagnosis.js";
 import { failoverOutlook } from "../../../../src/control/api/outlook.js";
-import { groupByCause, verdictsOf } from "../../../../src/control/api/problems.js";
+import { groupByCause, verdictsOf, writesVerdict } from "../../../../src/control/api/problems.js";
 import { spaceFindings } from "../../../../src/control/server/volumes/findings.js";
 import { type CheckName, type Finding, skipped, warning } from "../../../../src/control/values/findings.js";
 import type { MemberView, NodeView } from "../../../../src/control/view/node-view.js";
@@ -36,6 +36,7 @@ function report(nodes: Nodes, changes: Partial<NodeView> = {}) {
     findings,
     problems,
     titles: problems.map(({ level, cause }) => `${level} ${cause.node ?? "cluster"} ${cause.check}`),
+    writes: writesVerdict(view, failoverOutlook(view), problems)?.text,
     verdicts: verdictsOf(view, failoverOutlook(view), problems).map(({ text }) => text),
   };
 }
@@ -166,4 +167,34 @@ test("good news leads only if there is no error", () => {
     "The cluster needs repair: on node b, hba of line 3.",
     ready,
   ]);
+});
+
+test("the first line says that writes work, and what endangers them", () => {
+  assert.equal(report({}).writes, "a accepts writes.");
+  assert.equal(report({ c: dead }).writes, "a accepts writes, but a second failure would stop them: c is down.");
+  assert.equal(report({ c: stopped }).writes, "a accepts writes, but the cluster has a problem.");
+  const unprotected = "a accepts writes, but would not be replaced if it failed.";
+  assert.equal(report({}, { paused: true }).writes, unprotected);
+  assert.equal(report({ a: { findings: [warn("link", "c")] }, c: dead }).writes, unprotected);
+});
+
+test("a cluster of five names its dead nodes only if one more failure would stop writes", () => {
+  const withDead = (count: number, changes: Partial<NodeView> = {}) => {
+    const members = [..."abcde"].map((name, index) => fakeMember(index + 1, name, index >= 5 - count ? dead : {}));
+    return report({}, { members, ...changes }).writes;
+  };
+  assert.equal(withDead(1), "a accepts writes, but the cluster has a problem.");
+  assert.equal(withDead(1, { paused: true }), "a accepts writes, but would not be replaced if it failed.");
+  assert.equal(withDead(2), "a accepts writes, but another failure would stop them: d and e are down.");
+});
+
+test("no line says that writes work if they may have stopped", () => {
+  const reports = [
+    report({ a: dead }, { phase: "recruit" }),
+    report({ b: dead, c: dead }, { quorum: false }),
+    report({ a: { findings: [error("pooler", "p")] } }),
+    report({}, { waitingFor: "commits wait for b", commitsWait: true }),
+    report({}, { isStopped: true }),
+  ];
+  for (const { writes } of reports) assert.equal(writes, undefined);
 });
