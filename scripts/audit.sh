@@ -2,8 +2,8 @@
 # Checks the bundled packages for known vulnerabilities and unreviewed licences. If the registry has no audit service,
 # the script says so and checks only the licences.
 #   scripts/audit.sh             reports the findings
-#   scripts/audit.sh --strict    also fails on high or critical findings, and if Debian has a newer Node.js than the
-#                                packages; use it for a release
+#   scripts/audit.sh --strict    also fails without an audit, on high or critical findings, and if Debian has a newer
+#                                Node.js than the packages; use it for a release
 #
 # The tests do not use --strict, because a new advisory must not make unchanged code fail.
 set -euo pipefail
@@ -11,6 +11,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
 source scripts/lib/private-apt.sh
 source scripts/lib/node-check.sh
 
+case $* in "" | --strict) ;; *) die "unknown argument \"$*\"" "The only option is --strict." ;; esac
 if [ "${1:-}" = --strict ]; then
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
@@ -26,6 +27,11 @@ node -e '
   let report = {};
   try { report = JSON.parse(process.argv[1]); } catch { /* no answer */ }
   const found = report.metadata?.vulnerabilities;
-  if (found === undefined) { console.log("not audited: the registry does not answer"); process.exit(0); }
+  const isStrict = process.argv[2] === "--strict";
+  if (!Number.isInteger(found?.critical + found?.high)) {
+    if (isStrict) console.error("error: the packages were not audited\nhint: Use a registry that answers \"npm audit\".");
+    else console.log("not audited: the registry does not answer");
+    process.exit(isStrict ? 1 : 0);
+  }
   console.log(`known vulnerabilities: ${found.total} (critical ${found.critical}, high ${found.high})`);
-  process.exit(process.argv[2] === "--strict" && found.critical + found.high > 0 ? 1 : 0);' "$report" "${1:-}"
+  process.exit(isStrict && found.critical + found.high > 0 ? 1 : 0);' "$report" "${1:-}"

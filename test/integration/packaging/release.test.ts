@@ -205,7 +205,26 @@ test("a release warns of a Node.js that is older than Debian's, or if Debian can
   assert.equal(warningsFor(["24.22.1"], debianWith({ testing: "24.22.1", sid: "26.1.0" })), "");
 });
 
-test("the strict audit fails in those cases", () => {
+test("the strict audit passes only if the registry has audited the packages and found nothing serious", () => {
+  const programs = mkdtempSync(join(directory, "npm-"));
+  const npm = execFileSync("sh", ["-c", "command -v npm"], { encoding: "utf8" }).trim();
+  const standIn = `#!/bin/sh\n[ "$1" = audit ] || exec ${npm} "$@"\necho "$ANSWER"\n`;
+  writeFileSync(join(programs, "npm"), standIn, { mode: 0o755 });
+  const debian = debianWith({ testing: "20.0.0", sid: "20.0.0" });
+  const audit = (answer: object, ...args: string[]) => {
+    const env = { ...debian, PATH: `${programs}:${debian.PATH}`, ANSWER: JSON.stringify(answer) };
+    const { status, stdout, stderr } = spawnSync("scripts/audit.sh", args, { encoding: "utf8", env });
+    return `${stdout}${stderr}status ${status}`;
+  };
+  const found = (high: number) => ({ metadata: { vulnerabilities: { total: high, critical: 0, high } } });
+  assert.match(audit({ message: "404" }, "--strict"), /error: the packages were not audited\nhint: .*\nstatus 1$/);
+  assert.match(audit({ message: "404" }), /not audited: the registry does not answer\nstatus 0$/);
+  assert.match(audit(found(1), "--strict"), /high 1\).*status 1$/s);
+  assert.match(audit(found(0), "--strict"), /high 0\).*status 0$/s);
+  assert.match(audit(found(0), "--stict"), /error: unknown argument "--stict".*status 1$/s);
+});
+
+test("the strict audit fails if Debian has a newer Node.js, or cannot be asked", () => {
   for (const [nodes, expected] of [
     [{ testing: "98.1.0", sid: "99.1.0" }, /error: Node\.js \S+ is older than Debian's 98\.1\.0/],
     [{}, /error: could not find out/],
