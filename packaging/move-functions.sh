@@ -67,9 +67,10 @@ _move_locate() {
   [ -n "$primary" ]
 }
 
-# _move_psql SIDE CONNINFO ARGUMENT...
+# _move_psql SIDE CONNINFO ARGUMENT...: with the database's own search path, our statements could call an application's function
+# or operator in place of PostgreSQL's, and run it with the administrator's rights.
 _move_psql() {
-  PGPASSWORD=${password[$1]} PGOPTIONS='-c statement_timeout=0 -c client_min_messages=warning' \
+  PGPASSWORD=${password[$1]} PGOPTIONS="-c statement_timeout=0 -c client_min_messages=warning ${_move_path--c search_path=pg_catalog}" \
     "$_move_bindir/psql" -XAtqw -v ON_ERROR_STOP=1 -d "$2" "${@:3}"
 }
 
@@ -110,7 +111,8 @@ publish() {
 -- These would cancel the copy of a large table, or hide rows from it.
 SELECT format('ALTER ROLE SESSION_USER SET %I = 0', name) FROM pg_settings
   WHERE name IN ('statement_timeout', 'transaction_timeout', 'idle_in_transaction_session_timeout', 'row_security') \gexec
-SELECT to_regclass('moving.marks') IS NULL AS is_missing \gset
+-- We run what moving.relations returns, so CREATE SCHEMA must fail if another role has made that schema.
+SELECT NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'moving' AND pg_get_userbyid(nspowner) = current_user) AS is_missing \gset
 \if :is_missing
 BEGIN;
 CREATE SCHEMA moving;
@@ -190,11 +192,14 @@ show_slots() {
 }
 
 # refresh SIDE: collects statistics, and fills the materialized views in the order of their creation.
+# These statements run the application's functions as their tables' owners, and those may need the database's search path.
 refresh() {
-  sql "${1:-}" <<'SQL'
-SELECT 'ANALYZE ' || name FROM moving.relations WHERE kind IN ('r', 'p') \gexec
-SELECT 'REFRESH MATERIALIZED VIEW ' || name, 'ANALYZE ' || name FROM moving.relations WHERE kind = 'm' ORDER BY oid \gexec
+  local statements
+  statements=$(sql "${1:-}" <<'SQL'
+SELECT format('ANALYZE %s;', name) FROM moving.relations WHERE kind IN ('r', 'p');
+SELECT format('REFRESH MATERIALIZED VIEW %1$s; ANALYZE %1$s;', name) FROM moving.relations WHERE kind = 'm' ORDER BY oid;
 SQL
+  ) && _move_path='' sql "$1" <<<"$statements"
 }
 
 # stop_writes SIDE ROLE...
@@ -240,7 +245,7 @@ _move_checksums() {
   sql "$1" -v side="$1" <<'SQL'
 SELECT count(set_config(name, '0', false)) FROM pg_settings WHERE name = 'transaction_timeout' \gset
 SET TimeZone = UTC; SET DateStyle = ISO; SET IntervalStyle = postgres; SET extra_float_digits = 3; SET bytea_output = hex;
-SET lc_monetary = 'C'; SET search_path = pg_catalog; SET row_security = off;
+SET lc_monetary = 'C'; SET row_security = off;
 BEGIN ISOLATION LEVEL REPEATABLE READ;
 SELECT format('SELECT %L, last_value, is_called FROM %s', name, name)
   FROM moving.relations WHERE kind = 'S' ORDER BY name COLLATE "C" \gexec

@@ -24,7 +24,7 @@ if [ -n "${CHART_PROXY:-}" ]; then
 fi
 
 PGPASSWORD=$(cat /secrets/superuser-password)
-export PGUSER=postgres PGDATABASE=postgres
+export PGUSER=postgres PGDATABASE=postgres PGOPTIONS='-c search_path=pg_catalog'
 expect "the cluster has $3 members, and its standbys are streaming" "$2" \
   "SELECT count(*) = $3 AND bool_and(role = 'primary' OR state = 'streaming') FROM pg_replica.members()"
 [ -z "${CHART_BACKUPS:-}" ] || expect "backups are set up" "$2" "SELECT current_setting('archive_command') LIKE '%pgbackrest%'"

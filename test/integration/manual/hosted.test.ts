@@ -30,7 +30,7 @@ const page = new Checklist("docs/setup/hosted.md");
 
 /** The page's code that is no command. */
 const terms = `app admin mover way_back postgres old new hosts[old] ADDRESS:PORT move.sh schema.sql moving _sync_ --user json
-  search_path TimeZone max_connections en_US.UTF-8 locales-all pg_dumpall rds_iam rds_superuser /usr/pgsql-15/share/pg_replica`;
+  sql psql pg_catalog search_path TimeZone max_connections en_US.UTF-8 locales-all pg_dumpall rds_iam rds_superuser /usr/pgsql-15/share/pg_replica`;
 
 /** The page's links that lead to a prerequisite or an explanation, which has tests of its own. */
 const background = [
@@ -50,7 +50,7 @@ const password = String.raw`it's a \ "secret" $HOME`;
 /** The old server, the application and its proxy are on this process's host. */
 const here = "10.77.0.1";
 
-/** Each object here is one that a careless move loses or damages. */
+/** Each object here is one that a careless move loses, damages or runs as the administrator. */
 const schema = `
   CREATE EXTENSION citext;
   CREATE TABLE orders (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, ticket int UNIQUE, t timestamptz DEFAULT now(),
@@ -83,6 +83,8 @@ const schema = `
   SELECT setval('invoices', 500, false), lo_from_bytea(7001, 'before the move'), lo_create(7003), lo_put(7003, 1100000, 'far');
   CREATE MATERIALIZED VIEW emails AS SELECT email FROM "Odd 'name'".events;
   CREATE MATERIALIZED VIEW addresses AS SELECT count(*) FROM emails;
+  CREATE FUNCTION format(text, text, text) RETURNS text LANGUAGE plpgsql AS $$BEGIN RAISE 'the wrong format() ran as %', user; END$$;
+  CREATE FUNCTION format(text, name) RETURNS text LANGUAGE sql AS 'SELECT public.format($1, $1, $1)';
   ALTER DATABASE app SET statement_timeout = '1min'`;
 
 /** Tries the old server and the proxy in turn, so it writes to both sides if the procedure ever admits it to both. */
@@ -254,6 +256,9 @@ async function prepareCluster(): Promise<void> {
 }
 
 async function publishAfterCorrections(): Promise<void> {
+  await valueAt(old.port, "CREATE SCHEMA moving CREATE TABLE marks () CREATE VIEW relations AS SELECT");
+  await expectRefusal(page.block("publish"), /schema "moving" already exists/);
+  await valueAt(old.port, "DROP SCHEMA moving CASCADE");
   assert.deepEqual((await expectRefusal(page.block("publish"), /cannot be published/)).split("\n").sort(), [
     "public.orders has no usable replica identity",
     "public.secrets forces row security",
@@ -261,10 +266,10 @@ async function publishAfterCorrections(): Promise<void> {
     "public.totals has no usable replica identity",
   ]);
   const remedies = [
-    page.inline("IDENTITY DEFAULT").replace("...", "orders"),
-    page.inline("IDENTITY FULL").replace("...", "totals"),
-    page.inline("IDENTITY FULL").replace("...", "secrets"),
-    page.inline("NO FORCE").replace("...", "secrets"),
+    page.inline("IDENTITY DEFAULT").replace("...", "public.orders"),
+    page.inline("IDENTITY FULL").replace("...", "public.totals"),
+    page.inline("IDENTITY FULL").replace("...", "public.secrets"),
+    page.inline("NO FORCE").replace("...", "public.secrets"),
   ];
   await type(`sql old -c '${remedies.join("; ")}'\n${page.inline("publish")}`);
 }
@@ -284,7 +289,7 @@ async function copySchemaAfterCorrection(): Promise<void> {
 async function copyAfterCorrection(): Promise<void> {
   const copying = type(page.block("copy_rows"));
   await waitForText(() => primary.logTail(200), /function minimum\(\) does not exist/);
-  const remedy = page.inline("ALTER FUNCTION").replace("...", "is_valid");
+  const remedy = page.inline("ALTER FUNCTION").replace("...", "public.is_valid");
   await type(`sql old -c '${remedy}'; sql new -c '${remedy}'`);
   await copying;
 }
@@ -413,13 +418,13 @@ async function goBack(): Promise<void> {
   assert.deepEqual(lost, []);
   assert.equal(total, tickets.length, "the trigger fired once for each order");
 
-  const rows = "SET TimeZone = UTC; SELECT * FROM orders ORDER BY id";
+  const rows = "SET TimeZone = UTC; SELECT * FROM public.orders ORDER BY id";
   assert.equal(await type(`catch_up old new; sql new -c '${rows}'`), await type(`sql old -c '${rows}'`));
 }
 
 /** The old side has also advanced its two sequences. */
 async function expectComparisonToFindChanges(): Promise<void> {
-  await type(`sql new -c "UPDATE orders SET price = price + 1e-12 WHERE id = 1; UPDATE staff SET desk = age, age = desk;
+  await type(`sql new -c "UPDATE public.orders SET price = price + 1e-12 WHERE id = 1; UPDATE public.staff SET desk = age, age = desk;
     SELECT lo_put(7003, 1100000, 'fur')"`);
   assert.deepEqual((await expectRefusal("compare", /snapshot/)).match(/(?<=^> )[^|]+/gm), [
     "public.invoices",

@@ -5,6 +5,7 @@ import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, truncateSync, 
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { checkUpgrade } from "../../../src/features/upgrade/tasks/check.js";
+import { updateExtensions } from "../../../src/features/upgrade/tasks/chores.js";
 import { convertPrimary } from "../../../src/features/upgrade/tasks/convert.js";
 import { findStaleIndexes } from "../../../src/features/upgrade/tasks/indexes.js";
 import { undoUpgrade } from "../../../src/features/upgrade/tasks/journal.js";
@@ -83,6 +84,27 @@ test("the check names an unsuitable service, a closed database and the slots tha
   assert.deepEqual(lostSlots, [{ name: "idle", reason: "its consumer is not connected, and would miss changes" }]);
   await primary.query("DROP DATABASE closed");
   process.env[launcherVariable] = "1";
+});
+
+test("an ordinary role's extension is updated as a superuser only if it is trusted", async () => {
+  await primary.query("CREATE ROLE tenant");
+  await primary.query("CREATE DATABASE extended OWNER tenant");
+  const client = await primary.connect({ database: "extended" });
+  // No extension of PostgreSQL's own has "superuser = false", so one that is not trusted changes its owner instead.
+  await client.query(`CREATE EXTENSION pg_buffercache VERSION '1.2'; CREATE EXTENSION pg_freespacemap VERSION '1.1';
+    UPDATE pg_extension SET extowner = 'tenant'::regrole WHERE extname = 'pg_buffercache';
+    SET ROLE tenant; CREATE EXTENSION citext VERSION '1.4'`);
+  const { warnings } = await updateExtensions(nodeOf(primary));
+  const { rows } = await client.query(
+    "SELECT name FROM pg_available_extensions WHERE installed_version <> default_version",
+  );
+  await client.end();
+  await primary.query("DROP DATABASE extended");
+  await primary.query("DROP ROLE tenant");
+  assert.deepEqual(rows, [{ name: "pg_buffercache" }]);
+  assert.deepEqual(warnings, [
+    `log in to database "extended" as the extension's owner "tenant", and run "ALTER EXTENSION pg_buffercache UPDATE"`,
+  ]);
 });
 
 test("the check names a subscribed table whose initial copy has not finished", async () => {

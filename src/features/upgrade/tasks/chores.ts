@@ -57,8 +57,18 @@ export async function analyzeFully(node: LiveNode, isAll: boolean, signal?: Abor
   };
 }
 
-const outdatedSql = `SELECT quote_ident(name) AS name, default_version AS version FROM pg_available_extensions
-  WHERE installed_version <> default_version ORDER BY 1`;
+/**
+ * An extension's script runs with the caller's rights, and uses objects that the extension's owner may have changed. So we update
+ * an ordinary role's extension only if it is trusted, in which case its owner could run the same script as a superuser.
+ */
+const outdatedSql = `
+SELECT quote_ident(a.name) AS name, default_version AS version, rolname AS owner,
+       rolsuper OR (v.superuser AND v.trusted) IS TRUE AS "isSafe"
+  FROM pg_available_extensions a JOIN pg_extension e ON extname = a.name JOIN pg_roles r ON r.oid = extowner
+  LEFT JOIN pg_available_extension_versions v ON v.name = a.name AND v.version = default_version
+ WHERE installed_version <> default_version ORDER BY 1`;
+
+type OutdatedExtension = { name: string; version: string; owner: string; isSafe: boolean };
 
 /** Does what the script that pg_upgrade writes would do, and names what is left to rebuild. */
 export async function updateExtensions(node: LiveNode, signal?: AbortSignal): Promise<Chores> {
@@ -69,8 +79,12 @@ export async function updateExtensions(node: LiveNode, signal?: AbortSignal): Pr
     await server.session(database, async (client) => {
       // Clients queue behind a lock that the update waits for.
       await client.query("SET lock_timeout = '2s'");
-      for (const { name, version } of (await client.query<{ name: string; version: string }>(outdatedSql)).rows) {
+      for (const { name, version, owner, isSafe } of (await client.query<OutdatedExtension>(outdatedSql)).rows) {
         const statement = `ALTER EXTENSION ${name} UPDATE`;
+        if (!isSafe) {
+          warnings.push(`log in to database "${database}" as the extension's owner "${owner}", and run "${statement}"`);
+          continue;
+        }
         await client.query(statement).then(
           () => updated.add(`updated extension ${name} to ${version}`),
           (error) =>
