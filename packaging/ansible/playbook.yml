@@ -28,7 +28,6 @@
             home: /var/lib/postgresql
             create_home: false
             shell: /bin/bash
-          register: postgres_account
 
         - name: Look at the directory for the backups
           ansible.builtin.stat:
@@ -37,14 +36,19 @@
           register: backup_directory
 
         # A new machine on which postgres has another ID must not take the directory away from the running nodes.
+        # Below another user's directory, a link could lead to any directory of root's.
         - name: Give that directory to postgres if it still belongs to root
-          ansible.builtin.file:
-            path: "{{ pg_replica_backup_repo }}"
-            owner: postgres
-            group: postgres
-          when:
-            - backup_directory.stat.uid | default(0) == 0
-            - not (ansible_check_mode and postgres_account is changed)
+          ansible.builtin.command:
+            argv: [sh, -es, --, "{{ pg_replica_backup_repo }}"]
+            stdin: |
+              cd -P "$1"
+              if [ "$PWD" != "$(realpath -s "$1")" ] && namei --owners "$1" | grep -qvE '^(f:| *. root )'; then
+                echo "$1 passes through a link that another user can change. Give $PWD to postgres yourself, if you mean it." >&2
+                exit 1
+              fi
+              chown postgres:postgres .
+          changed_when: true
+          when: backup_directory.stat.uid | default(0) == 0
   roles:
     - pg_replica
 
@@ -53,6 +57,9 @@
   become: true
   become_user: postgres
   gather_facts: false
+  # Keeps the superuser's statements from calling other roles' functions.
+  environment:
+    PGOPTIONS: -c search_path=pg_catalog
   tasks:
     - name: Create the role
       community.postgresql.postgresql_user:

@@ -2,7 +2,7 @@
 // @tier release
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, cpSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { after, test } from "node:test";
@@ -35,14 +35,14 @@ function expectSuccess(program: string, ...args: string[]): void {
 }
 
 /** Runs tasks on this machine, with the role's variables. */
-function runTasks(tasks: readonly object[]): void {
+function runTasks(tasks: readonly object[], ...options: string[]): void {
   const variables = resolve("packaging/ansible/roles/pg_replica/vars/main.yml");
   const playbook = join(home, "playbook.json");
   writeFileSync(
     playbook,
     JSON.stringify([{ hosts: "localhost", gather_facts: false, vars_files: [variables], tasks }]),
   );
-  expectSuccess("ansible-playbook", playbook);
+  expectSuccess("ansible-playbook", playbook, ...options);
 }
 
 test("the role and the example pass ansible-lint", () => expectSuccess("ansible-lint", "--offline", "--strict"));
@@ -97,6 +97,86 @@ test("the role gives its query only to an exporter whose own query fails on a st
       vars: { pg_replica_exporter_version: { stdout } },
     })),
   );
+});
+
+const skip = process.getuid?.() !== 0 && "NOT TESTED: this test must run as root";
+const named = (tasks: ReadonlyArray<{ name: string }>, start: string) =>
+  tasks.find(({ name }) => name.startsWith(start));
+
+/** Runs a script as postgres in a new directory of that user, beside a directory "roots" that has a private file. */
+function prepareAsPostgres(script: string): string {
+  chmodSync(home, 0o755);
+  const base = mkdtempSync(join(home, "links-"));
+  const prepare = `chmod 755 .; install -d -o postgres own; mkdir roots; (umask 077; echo secret >roots/file)
+    cd own; runuser -u postgres -- sh -ec "$0"`;
+  execFileSync("sh", ["-ec", prepare, script], { cwd: base });
+  return base;
+}
+
+test("the role edits pg_hba.conf once, and with the rights of postgres", { skip }, () => {
+  const rules = "local all all reject\nlocal all all peer\n";
+  const base = prepareAsPostgres(`printf '${rules}' >real; ln -s real hba; ln -s ../roots/file replaced`);
+  cpSync("packaging/ansible/roles/pg_replica/files", join(home, "files"), { recursive: true });
+  const admit = (file: string, expected: string) => [
+    {
+      ...named(read("tasks/exporter.yml"), "Admit the exporter"),
+      vars: { pg_replica_hba_file: { stdout: join(base, "own", file) } },
+      ignore_errors: true,
+    },
+    { assert: { that: `pg_replica_exporter_rule is ${expected}` } },
+  ];
+  runTasks(admit("hba", "changed"), "--check");
+  runTasks([...admit("hba", "changed"), ...admit("hba", "not changed"), ...admit("replaced", "failed")]);
+  const admitted = "local all all reject\nlocal postgres prometheus peer\nlocal all all peer\n";
+  assert.equal(readFileSync(join(base, "own/real"), "utf8"), admitted);
+  assert.equal(readFileSync(join(base, "roots/file"), "utf8"), "secret\n");
+});
+
+test("the example gives postgres a directory for backups, unless postgres has chosen it with a link", { skip }, () => {
+  const base = prepareAsPostgres("ln -s ../roots chosen");
+  execFileSync("sh", ["-ec", "mkdir own/mounted volume; ln -s volume linked"], { cwd: base });
+  const plays = parse(readFileSync("packaging/ansible/playbook.yml", "utf8"));
+  const { block } = plays.flatMap((play: { pre_tasks?: object[] }) => play.pre_tasks ?? [])[0];
+  const directories = ["own/chosen", "own/mounted", "linked"].map((name) => join(base, name));
+  runTasks(
+    directories.map((pg_replica_backup_repo) => ({
+      block: [named(block, "Look at"), named(block, "Give that directory")],
+      vars: { pg_replica_backup_repo },
+      ignore_errors: true,
+    })),
+  );
+  assert.deepEqual(
+    directories.map((path) => statSync(path).uid === 0),
+    [true, false, false],
+  );
+});
+
+test("the role reads a proxy's files with the rights of postgres", { skip }, () => {
+  const base = prepareAsPostgres(`echo '{"agents": ["http://a:8008"]}' >follow.json; touch proxy.json
+    mkdir replaced; touch replaced/proxy.json; ln -s ../../roots/file replaced/follow.json`);
+  writeFileSync(join(base, "roots/file"), '{"agents": []}');
+  const module = resolve("packaging/ansible/roles/pg_replica/library/pg_replica_info.py");
+  cpSync(module, join(home, "library/pg_replica_info.py"));
+  const inspect = (name: string, that: string) => [
+    { pg_replica_info: { proxy_options: [`--directory=${base}/${name}`] }, register: "found", ignore_errors: true },
+    { assert: { that } },
+  ];
+  runTasks([
+    ...inspect("own", "found.proxy_nodes == ['a']"),
+    ...inspect("own/replaced", "'Permission denied' in found.msg"),
+  ]);
+});
+
+test("the role's and the example's superuser sessions search only pg_catalog", () => {
+  type Step = { become_user?: string; environment?: object };
+  const plays: Step[] = parse(readFileSync("packaging/ansible/playbook.yml", "utf8"));
+  const tasks: Step[] = read("tasks/exporter.yml");
+  const sessions = [
+    ...plays.filter((play) => play.become_user === "postgres"),
+    ...tasks.filter((task) => JSON.stringify(task).includes("pg_replica_psql")),
+  ];
+  assert.notEqual(sessions.length, 0);
+  for (const { environment } of sessions) assert.deepEqual(environment, { PGOPTIONS: "-c search_path=pg_catalog" });
 });
 
 test("the manual lists every variable, and the specification has the role's defaults", () => {

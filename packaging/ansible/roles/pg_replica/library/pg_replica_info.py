@@ -38,11 +38,13 @@ def read_json(path):
         return json.load(file)
 
 
-def inspect_proxy(options):
+def inspect_proxy(module, options):
     directory = ["/var/lib/pg_replica-proxy", *re.findall(r"--directory[= ](\S+)", " ".join(options))][-1]
     if not os.path.exists(f"{directory}/proxy.json"):
         return {"has_proxy": False, "proxy_nodes": []}
-    agents = read_json(f"{directory}/follow.json")["agents"]
+    # The directory belongs to postgres, who could replace the file with a link.
+    _, text, _ = module.run_command(["runuser", "-u", "postgres", "--", "cat", "--", f"{directory}/follow.json"], check_rc=True)
+    agents = json.loads(text)["agents"]
     return {"has_proxy": True, "proxy_nodes": [urlsplit(agent).hostname for agent in agents]}
 
 
@@ -87,7 +89,7 @@ def main():
         quorum=listing.get("quorum", False),
         primary=listing.get("primary"),
         hosts=[member["host"].lower() for member in members],
-        **inspect_proxy(module.params["proxy_options"]),
+        **inspect_proxy(module, module.params["proxy_options"]),
     )
 
 

@@ -7,6 +7,9 @@
     stdin: |
       SELECT 'CREATE ROLE prometheus LOGIN' WHERE to_regrole('prometheus') IS NULL \gexec
       SELECT 'GRANT pg_monitor TO prometheus' WHERE NOT pg_has_role('prometheus', 'pg_monitor', 'USAGE') \gexec
+  # Keeps the superuser's statements from calling other roles' functions.
+  environment: &safe_path
+    PGOPTIONS: -c search_path=pg_catalog
   register: pg_replica_exporter_role
   changed_when: pg_replica_exporter_role.stdout | length > 0
   when: pg_replica_is_primary
@@ -15,23 +18,25 @@
   ansible.builtin.command:
     argv: "{{ pg_replica_psql + ['--command=SHOW hba_file'] }}"
     chdir: /
+  environment: *safe_path
   register: pg_replica_hba_file
   check_mode: false
   changed_when: false
 
-# The last match is one of the node's own rules, which follow those of the cluster configuration.
 - name: Admit the exporter
-  ansible.builtin.lineinfile:
-    path: "{{ pg_replica_hba_file.stdout }}"
-    line: local postgres prometheus peer
-    insertbefore: ^local\s+all\s+all\s
+  ansible.builtin.command:
+    argv: "{{ ['runuser', '-u', 'postgres', '--', 'sh', '-s', '--', pg_replica_hba_file.stdout] + (['--check'] if ansible_check_mode else []) }}"
+    chdir: /
+    stdin: "{{ lookup('ansible.builtin.file', 'admit-exporter') }}"
   register: pg_replica_exporter_rule
-  diff: false
+  check_mode: false
+  changed_when: pg_replica_exporter_rule.stdout | length > 0
 
 - name: Reload the server # noqa: no-handler
   ansible.builtin.command:
     argv: "{{ pg_replica_psql + ['--command=SELECT pg_reload_conf()'] }}"
     chdir: /
+  environment: *safe_path
   changed_when: true
   when: pg_replica_exporter_rule is changed
 
