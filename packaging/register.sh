@@ -47,8 +47,10 @@ stop_if_ours() {
 
 # A purge of PostgreSQL's package, which can only follow the removal of this one, drops every cluster that Debian lists.
 # The node's entry therefore has another name while this package is not installed.
+# The directory belongs to postgres, so root neither reads nor renames the file.
 rename_listing() {
-  if grep -qs "^# Written by pg_replica for pg_lsclusters" "$1"; then runuser -u postgres -- mv -f "$1" "$2" || true; fi
+  [ -f "$1" ] || return 0
+  if runuser -u postgres -- grep -qs "^# Written by pg_replica for pg_lsclusters" "$1"; then runuser -u postgres -- mv -f "$1" "$2" || true; fi
 }
 
 # The proxies' units run the common command. A controller changes to the remaining package's without ending a session.

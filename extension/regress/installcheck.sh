@@ -32,5 +32,5 @@ fi
 status=0
 (cd "$work" && $as_user "$pg_regress" --inputdir="$work" --outputdir="$work" --bindir="$bindir" \
   --temp-instance="$work/instance" --temp-config="$work/temp.conf" --no-locale "$@") || status=$?
-if [ "$status" -ne 0 ] && [ -f "$work/regression.diffs" ]; then cat "$work/regression.diffs" >&2; fi
+if [ "$status" -ne 0 ] && [ -f "$work/regression.diffs" ]; then $as_user cat "$work/regression.diffs" >&2; fi
 exit "$status"

@@ -20,11 +20,16 @@ read_file_variables() {
   done
 }
 
+# postgres can leave a link in the volume, which at the next start would lead root to the container's own files.
+has_users_link() { namei --owners -- "$1" 2>/dev/null | grep '^ *l ' | grep -qv '^ *l root '; }
+
 give_volume_to_postgres() {
-  mkdir -p "$volume" /var/run/postgresql ${POSTGRES_INITDB_WALDIR:+"$POSTGRES_INITDB_WALDIR"}
-  [ "$volume" = / ] || chown postgres "$volume"
+  for path in "$volume" /var/run/postgresql ${POSTGRES_INITDB_WALDIR:+"$POSTGRES_INITDB_WALDIR"}; do
+    has_users_link "$path" || mkdir -p "$path"
+  done
+  [ "$volume" = / ] || has_users_link "$volume" || chown postgres "$volume"
   for path in "$PGDATA" "$PGDATA".* /var/run/postgresql ${POSTGRES_INITDB_WALDIR:+"$POSTGRES_INITDB_WALDIR"}; do
-    [ ! -e "$path" ] || find "$path" ! -user postgres -exec chown -h postgres {} +
+    [ ! -e "$path" ] || has_users_link "$path" || PATH=/usr/bin:/bin find "$path" ! -user postgres -execdir chown -h postgres {} +
   done
 }
 

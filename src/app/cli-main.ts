@@ -9,6 +9,7 @@ async function runCommand(): Promise<void> {
   const { runToEnd } = await import("../cli/run.js");
   await (await import("./cli-features.js")).joinFeaturesWithCli();
   const program = withMachineDefaults(buildProgram(realTerminal()));
+  if (process.geteuid?.() === 0) (await import("../cli/program/root.js")).limitRoot(program);
   runToEnd(program, process.argv, localAdviser(program));
 }
 

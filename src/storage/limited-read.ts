@@ -23,8 +23,18 @@ export class FileTooLargeError extends Error {
   }
 }
 
+type Opener = (path: string) => number;
+let rootOpener: Opener | null = null;
+
+/** Makes all reads open their file with `opener` for as long as this process is root. */
+export function setRootOpener(opener: Opener): void {
+  rootOpener = opener;
+}
+
+const activeRootOpener = () => (rootOpener !== null && process.geteuid?.() === 0 ? rootOpener : null);
+
 export function readBytesSync(path: string, limit = maxFileBytes): Buffer {
-  const fd = openSync(path, "r");
+  const fd = activeRootOpener()?.(path) ?? openSync(path, "r");
   try {
     const reading = fill(path, fstatSync(fd).size, limit);
     let step = reading.next();
@@ -36,6 +46,7 @@ export function readBytesSync(path: string, limit = maxFileBytes): Buffer {
 }
 
 export async function readBytes(path: string, limit = maxFileBytes): Promise<Buffer> {
+  if (activeRootOpener() !== null) return readBytesSync(path, limit);
   const handle = await open(path);
   try {
     return await readOpenFile(handle, path, (await handle.stat()).size, limit);

@@ -5,6 +5,7 @@ import { localSocketPath } from "../../agent/process/local-socket.js";
 import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { CliError } from "../errors.js";
+import { becomeOwnerOf } from "../privileges/root.js";
 import { fill, useCredentials } from "../setup/defaults.js";
 import { parseEnvironment } from "../setup/layout.js";
 
@@ -14,7 +15,11 @@ export const witnessVariablesFile = `${credentialsDirectory}/witness.env`;
 /** Call before `command` parses its arguments. */
 export function applyContainerDefaults(command: Command): void {
   const witness = parseEnvironment(existsSync(witnessVariablesFile) ? readTextSync(witnessVariablesFile) : "");
-  if (command.name() === "witness") Object.assign(process.env, witness);
+  if (command.name() === "witness" && witness.PG_REPLICA_STATE_DIR) {
+    // The file chooses this process's environment and directory.
+    becomeOwnerOf(witnessVariablesFile);
+    Object.assign(process.env, witness);
+  }
   command.hook("preAction", (_, leaf) => {
     if (command.name() === "setup") {
       const hint =

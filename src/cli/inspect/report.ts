@@ -3,20 +3,26 @@
  * is replaced by a note, because reports are made when things are broken.
  *
  * Configuration files and logs are reduced to what is known to be harmless. All parts are then searched for secrets too.
+ *
+ * Root reads the journal and the logs that the operator names. Everything else is read as the data directory's owner, who can
+ * make the node's files lead anywhere.
  */
 
 import { execFile } from "node:child_process";
 import {
   accessSync,
+  closeSync,
   constants,
   existsSync,
+  fstatSync,
   mkdirSync,
   mkdtempSync,
+  openSync,
   readdirSync,
+  readSync,
   statSync,
   writeFileSync,
 } from "node:fs";
-import { open } from "node:fs/promises";
 import { arch, cpus, freemem, loadavg, release, tmpdir, totalmem } from "node:os";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import { promisify } from "node:util";
@@ -27,12 +33,13 @@ import { lastConfigFile } from "../../postgres/config/settings.js";
 import { readConfigTree } from "../../postgres/config/tree.js";
 import { runTool } from "../../postgres/server/tools.js";
 import { removeTreeSync } from "../../storage/deletion.js";
-import { readTextSync } from "../../storage/limited-read.js";
+import { maxLargeFileBytes, readTextSync } from "../../storage/limited-read.js";
 import { type AgentClient, AgentExitError, findAgent, readView } from "../client/agent-client.js";
 import { showCluster, showHistory } from "../cluster-output.js";
 import { CliError, exitCodes } from "../errors.js";
 import { findNodeBindir } from "../node/bindir.js";
 import type { Terminal } from "../output/terminal.js";
+import { asOwnerOf, followSafely, spawnOptionsFor } from "../privileges/root.js";
 import { version } from "../run.js";
 import { explain } from "./explain.js";
 import { hasJournal, readJournal } from "./journal.js";
@@ -60,6 +67,7 @@ interface Place {
 }
 
 const notReadable = "not readable: ";
+const toolTimeoutMs = 60_000;
 const keptLogBytes = 4 * 1024 * 1024;
 
 export async function runReport(flags: ReportFlags, terminal: Terminal): Promise<void> {
@@ -70,26 +78,34 @@ export async function runReport(flags: ReportFlags, terminal: Terminal): Promise
   if (existsSync(output))
     throw new CliError("exists", `file "${output}" already exists`, "Specify another file with --output.");
   requireWritable(dirname(output));
-  const files = await configurationFiles(place);
-  const secrets = secretsNamedIn(
-    files.map(({ text }) => text),
-    (path) => readQuietly(isAbsolute(path) ? path : join(place.pgdata, path)),
-  );
+  const { files, secrets, cluster, state, serverLogs } = await asOwnerOf(place.pgdata, () => readNode(place));
   const redacted = ({ name, text }: Part): Part => ({ name, text: redact(text, secrets) });
   const programs = await programTexts(place.bindir);
-  const facts = [
-    ...(await clusterParts(place)),
-    ...(await publicFiles(files, place, programs)),
-    ...(await machineParts(place)),
-    stateListing(place),
-  ].map(redacted);
+  const facts = [...cluster, ...(await publicFiles(files, place, programs)), ...(await machineParts(place)), state].map(
+    redacted,
+  );
   const vocabulary = vocabularyOf([...programs, place.pgdata, place.bindir, ...facts.map(({ text }) => text)]);
-  const logs = (await logParts(place, flags.log ?? [])).map(redacted);
+  const logs = (await logParts(place, flags.log ?? [], serverLogs)).map(redacted);
   const clean = [...facts, ...logs.map(({ name, text }) => ({ name, text: publicLog(text, vocabulary) }))];
   await pack(output, [{ name: "README", text: contents(clean) }, ...clean]);
   terminal.print(
     `${output} has ${clean.length + 1} files; passwords, tokens and secrets were removed, but review it before sharing`,
   );
+}
+
+async function readNode(place: Place) {
+  const files = await configurationFiles(place);
+  const secrets = secretsNamedIn(
+    files.map(({ text }) => text),
+    (path) => readQuietly(isAbsolute(path) ? path : join(place.pgdata, path)),
+  );
+  return {
+    files,
+    secrets,
+    cluster: await clusterParts(place),
+    state: await part("state-directory.txt", () => stateListing(place)),
+    serverLogs: await readLogs(serverLogFiles(place)),
+  };
 }
 
 /** Fails before any work is done, with a clearer message than tar's. */
@@ -199,13 +215,13 @@ async function configurationFiles({ pgdata, configFile }: Place): Promise<Config
 
 async function publicFiles(
   files: readonly ConfigurationFile[],
-  { bindir, pgdata }: Place,
+  { bindir }: Place,
   programs: readonly string[],
 ): Promise<Part[]> {
   const parameters = new Set(programs.flatMap((text) => text.match(/\bpg_replica\.\w+/g) ?? []));
   const onOutput = (line: string) => void parameters.add(line.split("\t")[0]?.toLowerCase() ?? "");
   // Without this list, the values of PostgreSQL's parameters are removed.
-  await runTool({ bindir, tool: "postgres", args: ["--describe-config"], cwd: pgdata, onOutput }).catch(() => []);
+  await runTool({ bindir, tool: "postgres", args: ["--describe-config"], cwd: "/", onOutput }).catch(() => []);
   const renderers = {
     settings: (text: string) => publicSettings(text, (name) => parameters.has(name)),
     hba: publicRules,
@@ -226,26 +242,31 @@ function readQuietly(path: string): string {
 }
 
 async function machineParts({ pgdata, bindir }: Place): Promise<Part[]> {
-  const tool = (name: string, args: readonly string[]) =>
-    runTool({ bindir, tool: name, args, environment: { PG_REPLICA_DISABLE: "1" }, cwd: pgdata });
-  const execute = promisify(execFile);
+  const options = {
+    ...spawnOptionsFor(pgdata),
+    cwd: "/",
+    env: { ...process.env, LC_ALL: "C" },
+    timeout: toolTimeoutMs,
+  };
+  const output = async (program: string, ...args: string[]) =>
+    (await promisify(execFile)(program, args, options)).stdout;
   return Promise.all([
     part("versions.txt", async () =>
       [
         `pg_replica ${version}`,
         `Node.js ${process.version}`,
-        ...(await tool("postgres", ["--version"])),
+        (await output(join(bindir, "postgres"), "--version")).trim(),
         `Linux ${release()} ${arch()}, ${cpus().length} processors, ${totalmem()} bytes of memory (${freemem()} free), load ${loadavg().join(" ")}`,
         existsSync("/etc/os-release") ? readTextSync("/etc/os-release") : "",
       ].join("\n"),
     ),
-    part("pg_controldata.txt", async () => `${(await tool("pg_controldata", ["-D", pgdata])).join("\n")}\n`),
-    part("disk.txt", async () => (await execute("df", ["-kP", pgdata, join(pgdata, "pg_wal")])).stdout),
+    part("pg_controldata.txt", () => output(join(bindir, "pg_controldata"), "-D", pgdata)),
+    part("disk.txt", () => output("df", "-kP", pgdata, join(pgdata, "pg_wal"))),
   ]);
 }
 
 /** Lists names, sizes and times only. `meta` and the rejoin intent are text, so their contents are included. */
-function stateListing({ pgdata }: Place): Part {
+function stateListing({ pgdata }: Place): string {
   const directory = join(pgdata, "pg_replica");
   const rows = (existsSync(directory) ? readdirSync(directory) : []).map((name) => {
     const { size, mtime, mode } = statSync(join(directory, name));
@@ -253,38 +274,45 @@ function stateListing({ pgdata }: Place): Part {
   });
   const texts = ["meta", "rejoin.json"].filter((name) => existsSync(join(directory, name)));
   const text = texts.map((name) => `\n${name}:\n${readQuietly(join(directory, name))}`);
-  return { name: "state-directory.txt", text: [...rows, ...text, ""].join("\n") };
+  return [...rows, ...text, ""].join("\n");
 }
 
-async function logParts({ pgdata }: Place, named: readonly string[]): Promise<Part[]> {
-  // Look where the logging collector and `init --supervise` write. The service units write to the journal.
-  const current = join(pgdata, "current_logfiles");
-  const collected = existsSync(current)
-    ? readTextSync(current)
-        .split("\n")
-        .flatMap((line) => line.split(" ").slice(1))
-    : [];
-  const files = [...named, ...collected.map((file) => resolve(pgdata, file)), `${pgdata}.log`].filter(existsSync);
-  return Promise.all([
-    ...[...new Set(files.map((file) => resolve(file)))].map((file, index) =>
-      part(`log/${index + 1}-${basename(file)}`, () => tail(file)),
-    ),
-    ...(hasJournal() ? [part("log/journal.log", () => readJournal(pgdata))] : []),
-  ]);
+/** Where the logging collector and `init --supervise` write. The service units write to the journal. */
+function serverLogFiles({ pgdata }: Place): string[] {
+  const current = readQuietly(join(pgdata, "current_logfiles"));
+  const collected = current.startsWith(notReadable)
+    ? []
+    : current.split("\n").flatMap((line) => line.split(" ").slice(1));
+  return [...collected.map((file) => resolve(pgdata, file)), `${pgdata}.log`];
 }
 
-async function tail(file: string): Promise<string> {
-  const handle = await open(file);
+/** Returns a part for each file that exists, named by its path. */
+function readLogs(files: readonly string[]): Promise<Part[]> {
+  return Promise.all(files.filter(existsSync).map((file) => part(resolve(file), () => tail(file))));
+}
+
+async function logParts({ pgdata }: Place, named: readonly string[], serverLogs: readonly Part[]): Promise<Part[]> {
+  const logs = [...(await readLogs(named)), ...serverLogs];
+  return [
+    ...logs
+      .filter((log) => log === logs.find(({ name }) => name === log.name))
+      .map(({ name, text }, index) => ({ name: `log/${index + 1}-${basename(name)}`, text })),
+    ...(hasJournal() ? [await part("log/journal.log", () => readJournal(pgdata))] : []),
+  ];
+}
+
+function tail(file: string): string {
+  const fd = followSafely(file, (name) => openSync(name, "r"));
   try {
-    const { size } = await handle.stat();
+    const { size } = fstatSync(fd);
     const length = Math.min(size, keptLogBytes);
     const buffer = Buffer.alloc(length);
-    await handle.read(buffer, 0, length, size - length);
+    readSync(fd, buffer, 0, length, size - length);
     const text = buffer.toString("utf8");
     // The first line may be the end of a longer one, in which a secret would not be recognised.
     return size > length ? text.slice(text.indexOf("\n") + 1) : text;
   } finally {
-    await handle.close();
+    closeSync(fd);
   }
 }
 
@@ -292,11 +320,15 @@ async function pack(output: string, parts: readonly Part[]): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), "pg_replica-report-"));
   try {
     for (const { name, text } of parts) writePart(join(directory, "pg_replica-report", name), text);
-    // Create the file exclusively and privately before filling it, so that a planted link or file is never written to.
-    writeFileSync(output, "", { mode: 0o600, flag: "wx" });
-    await promisify(execFile)("tar", ["-C", directory, "-czf", output, "pg_replica-report"]);
+    const args = ["-C", directory, "-czf", "-", "pg_replica-report"];
+    const { stdout } = await promisify(execFile)("tar", args, { encoding: "buffer", maxBuffer: maxLargeFileBytes });
+    // The file is created exclusively and opened only once, so that a planted link or file is never written to.
+    followSafely(dirname(output), (name) =>
+      writeFileSync(join(name, basename(output)), stdout, { mode: 0o600, flag: "wx" }),
+    );
   } catch (error) {
-    throw new CliError("not-written", `${output}: ${describeError(error)}`, "", exitCodes.failed, { cause: error });
+    const why = describeError(error).replace(/\/proc\/self\/fd\/\d+\//, "");
+    throw new CliError("not-written", `${output}: ${why}`, "", exitCodes.failed, { cause: error });
   } finally {
     removeTreeSync(directory, "own");
   }

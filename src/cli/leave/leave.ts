@@ -13,6 +13,7 @@ import { CliError, exitCodes } from "../errors.js";
 import { type LeavingFeature, type LeavingScope, leavingFeatures } from "../features.js";
 import { findNodeBindir } from "../node/bindir.js";
 import { isAgreed, type Terminal } from "../output/terminal.js";
+import { isRoot } from "../privileges/root.js";
 import { runSystemCommand, serverAccount } from "../setup/host.js";
 import { configDirectory, witnessEnvironmentFile } from "../setup/layout.js";
 import { type LocalNode, readEnvironment, readLocalNode } from "../setup/local-node.js";
@@ -23,7 +24,7 @@ import { type Departure, type PlainServer, readDeparture } from "./departure.js"
 import type { LeaveStep } from "./detach.js";
 import { decide, giveUpMembership, requireLeavable } from "./membership.js";
 import { deleteSetupFiles } from "./own-files.js";
-import { describeService, isRoot, planServer, startServer, stopNode } from "./services.js";
+import { describeService, planServer, startServer, stopNode } from "./services.js";
 import { describeDeparture } from "./summary.js";
 
 export interface LeaveFlags {

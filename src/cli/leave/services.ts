@@ -10,6 +10,7 @@ import { waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { configOption } from "../node/node-options.js";
 import { shellCommand } from "../output/shell.js";
+import { isRoot } from "../privileges/root.js";
 import { debianClusters, debianFile } from "../setup/debian.js";
 import { disconnectUnits, hasDebianTools, unitDirectory } from "../setup/debian-habits.js";
 import { queryProgram, runSystemCommand, serverAccount } from "../setup/host.js";
@@ -21,8 +22,6 @@ import { unitCommand, unitText } from "../setup/unit-text.js";
 import type { PlainServer } from "./departure.js";
 
 const plainUnit = "postgresql-local.service";
-
-export const isRoot = (): boolean => process.geteuid?.() === 0;
 
 /** A cluster that Debian already lists keeps its name, and so does the entry that `setup` has made. @throws CliError */
 export function planServer({ pgdata, configFile }: LocalNode, bindir: string): PlainServer {

@@ -22,10 +22,17 @@ import type { SetupFlags } from "./flags.js";
 import { serverAccount } from "./host.js";
 import { type Plan, serverUser } from "./layout.js";
 
-/** Returns the plan with the existing server's directories and port. */
-export async function planAdoption(draft: Plan, flags: SetupFlags): Promise<Plan> {
+export type AdoptionFlags = Pick<SetupFlags, "port" | "replaceCertificate">;
+
+/** Returns the plan with the existing server's directories. */
+export async function findAdoptedServer(draft: Plan, flags: SetupFlags): Promise<Plan> {
   const plan = { ...draft, ...findServer(flags) };
   await requireAdoptable(plan);
+  return plan;
+}
+
+/** Returns what the server's configuration adds to the plan. Runs as the server's user, because that can include any file. */
+export async function readAdoptedSettings(plan: Plan, flags: AdoptionFlags): Promise<Pick<Plan, "port" | "set">> {
   if (plan.role === "first") await requirePromotable(plan, plan.set);
   const setting = (name: string) => readOwnSetting({ ...plan, name });
   const port = Number(await setting("port"));
@@ -40,7 +47,7 @@ export async function planAdoption(draft: Plan, flags: SetupFlags): Promise<Plan
   const needed: Record<string, string> = {};
   // Before PostgreSQL 15, Debian uses a directory that only pg_ctlcluster recreates after a boot.
   if (/^(\/var)?\/run\//.test(await setting("stats_temp_directory"))) needed.stats_temp_directory = "pg_stat_tmp";
-  return { ...plan, port, set: { ...needed, ...plan.set } };
+  return { port, set: { ...needed, ...plan.set } };
 }
 
 function findServer({ adopt, pgdata }: SetupFlags): Pick<Plan, "pgdata" | "configFile" | "debianCluster"> {
@@ -95,7 +102,10 @@ function requireReplaceable(setting: string, file: string): void {
   );
 }
 
-/** Lists the server settings that adoption changes, for the plan. @throws CliError if they would let strangers in */
+/**
+ * Lists the server settings that adoption changes, for the plan. Runs as the server's user.
+ * @throws CliError if they would let strangers in
+ */
 export async function describeChangedSettings(plan: Plan): Promise<string[]> {
   const current: Record<string, string> = { data_checksums: readControlFile(plan.pgdata).dataChecksums ? "on" : "off" };
   for (const name of checkedSettings) current[name] ??= await readOwnSetting({ ...plan, name });

@@ -9,13 +9,9 @@ import { splitAddress } from "../../control/api/view.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { CliError, exitCodes } from "../errors.js";
 import { isLoopback } from "../node/peers.js";
+import { type Account, findAccount } from "../privileges/accounts.js";
+import { become, isRoot } from "../privileges/root.js";
 import { serverUser } from "./layout.js";
-
-export interface Account {
-  readonly uid: number;
-  readonly gid: number;
-  readonly home: string;
-}
 
 /** Returns the standard output, or null if the program is missing or fails. */
 export function queryProgram(program: string, ...args: string[]): string | null {
@@ -31,20 +27,15 @@ export function runSystemCommand(program: string, ...args: string[]): void {
 }
 
 export function serverAccount(): Account {
-  const [, , uid, gid, , home] = queryProgram("getent", "passwd", serverUser)?.split(":") ?? [];
-  if (home !== undefined) return { uid: Number(uid), gid: Number(gid), home };
+  const account = findAccount(serverUser);
+  if (account !== null) return account;
   const hint = `Install PostgreSQL, or for a witness run "useradd --system ${serverUser}".`;
   throw new CliError("no-account", `operating system user "${serverUser}" does not exist`, hint);
 }
 
 /** Gives up root permanently. Does nothing for other users. */
 export function becomeServerUser(): void {
-  if (process.geteuid?.() !== 0) return;
-  const { uid, gid, home } = serverAccount();
-  process.setgroups?.(queryProgram("id", "-G", serverUser)?.trim().split(" ").map(Number) ?? [gid]);
-  process.setgid?.(gid);
-  process.setuid?.(uid);
-  Object.assign(process.env, { HOME: home, USER: serverUser, LOGNAME: serverUser });
+  if (isRoot()) become(serverAccount());
 }
 
 /** The caller's PGPASSWORD, PGSSLMODE or TMPDIR must not reach a node, which will not have them after a reboot. */

@@ -12,7 +12,7 @@ export const logNote = `${configDirectory}/log.txt`;
 export const witnessDirectory = "/var/lib/pg_replica-witness";
 /** Used only without systemd. */
 export const logFile = "/var/log/pg_replica.log";
-export const serverUser = "postgres";
+export { serverUser } from "../privileges/accounts.js";
 
 const planSchema = v.object({
   /** "follower" is the stored name for the first node of a standby cluster. */

@@ -18,6 +18,7 @@ import { isNotedAsRemoved } from "../../storage/removal.js";
 import { findAgent, type TargetOptions } from "../client/agent-client.js";
 import { CliError, describeError } from "../errors.js";
 import { parsePeers } from "../node/peers.js";
+import { asOwnerOf } from "../privileges/root.js";
 import { debianClusters, debianFile } from "./debian.js";
 import { serverAccount } from "./host.js";
 import { nodeEnvironmentFile, parseEnvironment, recordFile, witnessEnvironmentFile } from "./layout.js";
@@ -66,7 +67,7 @@ export async function readLocalNode(pgdata: string): Promise<LocalNode> {
   const configFile = activeConfigFile(named || join(pgdata, "postgresql.conf"));
   const settings = isWitness
     ? new Map(Object.entries(witness).map(([name, value]) => [settingOf(name), value]))
-    : (await readStartSettings({ pgdata, configFile })).values;
+    : (await asOwnerOf(pgdata, () => readStartSettings({ pgdata, configFile }))).values;
   const own = (name: string) => settings.get(`pg_replica.${name}`);
   return {
     isWitness,

@@ -10,7 +10,7 @@ import { CliError } from "../errors.js";
 import { findBindir } from "../node/bindir.js";
 import { refuseInitdbOptions } from "../node/initdb-options.js";
 import { holdsServer } from "../node/preconditions.js";
-import { planAdoption } from "./adoption.js";
+import { findAdoptedServer } from "./adoption.js";
 import { hasDatabase } from "./data-directory.js";
 import { debianClusters, isActive, isUnused } from "./debian.js";
 import type { SetupFlags } from "./flags.js";
@@ -19,6 +19,7 @@ import { defaultAddress, defaultNodeId, requireOwnAddress, serverAccount } from 
 import { nodeEnvironmentFile, type Plan, witnessDirectory, witnessEnvironmentFile } from "./layout.js";
 import { emptyHint, readLocalNode } from "./local-node.js";
 import { isManagedSetting } from "./node-flags.js";
+import { askServerUser } from "./steps.js";
 import { requireUsableWalDirectory } from "./wal-directory.js";
 
 export const startOverHint = 'To set up this machine differently, see "Starting over" in docs/setup/install.md.';
@@ -130,6 +131,13 @@ async function planNode(flags: SetupFlags, token: TokenContents | null, saved: P
   await requireFreePorts(plan);
   if (role === "first" || startsStandbyCluster) await refuseFormerMember(plan.raftPort);
   return plan;
+}
+
+async function planAdoption(draft: Plan, flags: SetupFlags): Promise<Plan> {
+  const plan = await findAdoptedServer(draft, flags);
+  const { port, replaceCertificate = false } = flags;
+  const given = { replaceCertificate, ...(port !== undefined && { port }) };
+  return { ...plan, ...(await askServerUser({ kind: "adoptedSettings", plan, flags: given })) };
 }
 
 function roleOf({ witness }: SetupFlags, isJoining: boolean): Plan["role"] {

@@ -12,7 +12,7 @@ import {
   readlinkSync,
 } from "node:fs";
 import { CliError, describeError } from "../errors.js";
-import type { Account } from "./host.js";
+import type { Account } from "../privileges/accounts.js";
 
 const { O_DIRECTORY, O_NOFOLLOW } = constants;
 

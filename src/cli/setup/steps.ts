@@ -20,6 +20,7 @@ import { initdbArguments } from "../node/initdb-options.js";
 import { serverMajor, walSegmentBytes } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
 import { ownProgram } from "../run.js";
+import { type AdoptionFlags, describeChangedSettings, readAdoptedSettings } from "./adoption.js";
 import { createClusterFromCopy } from "./cluster-from-copy.js";
 import { checkToken, generateCredentials, redeemToken } from "./credentials.js";
 import { createDataDirectory, type DataSource } from "./data-directory.js";
@@ -51,17 +52,35 @@ type NodeStep = { readonly plan: Plan } & (
   | { readonly kind: "restoredConfig" }
 );
 
+/** A step that only reads the node's configuration. */
+type Question = { readonly plan: Plan } & (
+  | { readonly kind: "adoptedSettings"; readonly flags: AdoptionFlags }
+  | { readonly kind: "changedSettings" }
+);
+
+interface Answers {
+  readonly adoptedSettings: Pick<Plan, "port" | "set">;
+  readonly changedSettings: string[];
+}
+
 interface Failure {
   readonly message: string;
   readonly hint: string;
 }
 
-export function runAsServerUser(step: Step): Promise<void> {
-  return runInChild("setup-step", step);
+export async function runAsServerUser(step: Step): Promise<void> {
+  await runInChild("setup-step", step);
 }
 
-/** @param command a hidden command that calls `serveStep` */
-export async function runInChild(command: string, step: object): Promise<void> {
+export async function askServerUser<Q extends Question>(question: Q): Promise<Answers[Q["kind"]]> {
+  return JSON.parse(await runInChild("setup-step", question));
+}
+
+/**
+ * Returns the step's result as JSON, or "" if it has none.
+ * @param command a hidden command that calls `serveStep`
+ */
+export async function runInChild(command: string, step: object): Promise<string> {
   const [program = "", ...args] = ownProgram();
   const child = spawn(program, [...args, command], {
     cwd: "/",
@@ -72,7 +91,7 @@ export async function runInChild(command: string, step: object): Promise<void> {
   });
   child.stdin.on("error", () => undefined).write(`${JSON.stringify(step)}\n`);
   const [output, [status, signal]] = await Promise.all([text(child.stdout), once(child, "exit")]);
-  if (status === exitCodes.done) return;
+  if (status === exitCodes.done) return output;
   const { message, hint }: Failure =
     output === ""
       ? { message: `a step ended with ${signal ?? `status ${status}`}`, hint: "Run this command again to continue." }
@@ -90,10 +109,10 @@ export function runStep(terminal: Terminal): Promise<void> {
   return serveStep(terminal, performStep);
 }
 
-/** Reads a step from standard input and writes any `Failure` to standard output. */
+/** Reads a step from standard input and writes its result or a `Failure` to standard output. */
 export async function serveStep<T>(
   terminal: Terminal,
-  perform: (step: T, terminal: Terminal) => Promise<void>,
+  perform: (step: T, terminal: Terminal) => Promise<unknown>,
 ): Promise<void> {
   becomeServerUser();
   const input = createInterface({ input: process.stdin });
@@ -103,11 +122,12 @@ export async function serveStep<T>(
   input.once("close", abort);
   try {
     // What init and join print is advice on starting the node, which setup does itself.
-    await perform(JSON.parse(line), {
+    const result = await perform(JSON.parse(line), {
       ...terminal,
       interactive: process.stderr.isTTY === true,
       print: () => undefined,
     });
+    if (result !== undefined) terminal.print(JSON.stringify(result));
   } catch (error) {
     terminal.print(JSON.stringify({ message: describeError(error), hint: hintOf(error) } satisfies Failure));
     process.exitCode = exitCodeOf(error);
@@ -117,7 +137,9 @@ export async function serveStep<T>(
   }
 }
 
-async function performStep(step: Step, terminal: Terminal): Promise<void> {
+async function performStep(step: Step | Question, terminal: Terminal): Promise<unknown> {
+  if (step.kind === "adoptedSettings") return readAdoptedSettings(step.plan, step.flags);
+  if (step.kind === "changedSettings") return describeChangedSettings(step.plan);
   if (step.kind === "credentials") {
     const { plan, own, token } = step;
     return token === null ? generateCredentials(plan, own) : redeemToken(plan, own, token);
@@ -131,8 +153,9 @@ async function performStep(step: Step, terminal: Terminal): Promise<void> {
   if (step.kind === "previewRestore") return (await loadSetupRestore())?.previewRestore(plan, step.restore, terminal);
   if (step.kind === "restoredConfig") return (await loadSetupRestore())?.applyRestoredConfig(plan, terminal);
   await createDataDirectory(plan, step, terminal);
-  if (plan.debianCluster === undefined) return;
-  setStartMode(join(debianConfigRoot, plan.debianCluster), plan.adopt ? "disabled" : "manual");
+  if (plan.debianCluster !== undefined)
+    setStartMode(join(debianConfigRoot, plan.debianCluster), plan.adopt ? "disabled" : "manual");
+  return undefined;
 }
 
 /** For a dry run: the checks that a real `setup` leaves to enrollment, `init` and `join`. */

@@ -8,10 +8,10 @@ import { memoryLimit } from "../../postgres/os/memory.js";
 import { describeChoices } from "../node/database-choices.js";
 import { remoteProxyNotice } from "../routing/remote-proxies.js";
 import { clientUri } from "../routing/uri.js";
-import { describeChangedSettings } from "./adoption.js";
 import { setAsideDirectory } from "./debian-files.js";
 import type { Plan } from "./layout.js";
 import type { Service } from "./service.js";
+import { askServerUser } from "./steps.js";
 
 const headlines = {
   first: "This machine will be the first node of a new cluster.",
@@ -25,7 +25,7 @@ export async function describePlan(plan: Plan, credentials: string, service: Ser
   const hasServer = plan.role !== "witness";
   const ports = Object.entries({ PostgreSQL: hasServer ? plan.port : 0, Raft: plan.raftPort, HTTP: plan.httpPort });
   const settings = [
-    ...(plan.adopt ? await describeChangedSettings(plan) : []),
+    ...(plan.adopt ? await askServerUser({ kind: "changedSettings", plan }) : []),
     ...Object.entries(plan.set).map(([name, value]) => describeSetting(name, value)),
   ];
   const newData =

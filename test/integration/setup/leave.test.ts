@@ -62,6 +62,16 @@ withMachines("coming and going", () => {
       rmSync(shared, { recursive: true });
     });
 
+    test("adoption reads the configuration with the server's rights, not root's", async () => {
+      const file = `${directoryOfA}/conf.d/linked.conf`;
+      await a.run(
+        `(umask 077; echo 'port = 5555' > /etc/only-root); runuser -u postgres -- ln -s /etc/only-root ${file}`,
+      );
+      const output = await a.run(`pg_replica setup --adopt --replace-certificate --dry-run || rm ${file}`);
+      assert.match(output, /linked.conf": Permission denied/);
+      assert.doesNotMatch(output, /5555/);
+    });
+
     test("adoption and a new standby admit no client that the server has refused", async () => {
       const adopt = (ca: string) =>
         `pg_replica setup --yes --adopt --replace-certificate --tls-ca-file ${shared}/${ca}.crt --tls-ca-key-file ${shared}/${ca}.key --set pg_replica.failover_timeout_ms=8000`;

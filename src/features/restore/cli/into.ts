@@ -1,6 +1,6 @@
 /** `restore --into`: starts a read-only copy beside the cluster, which it does not touch. */
 
-import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { findAgent, readView } from "../../../cli/client/agent-client.js";
 import { CliError, describeError } from "../../../cli/errors.js";
@@ -51,7 +51,9 @@ export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Prom
   if (isDryRun && format !== "pretty") throw new CliError("bad-usage", "--format cannot be combined with --dry-run");
   const settings = await readSettings(flags);
   const home = resolve(flags.into);
-  requireUsable(home);
+  // In a directory such as /var/tmp, another user could have prepared an unfinished copy, with links.
+  const mayResume = existsSync(home) && statSync(home).uid === (process.geteuid?.() || serverAccount().uid);
+  requireUsable(home, mayResume);
   const pgdata = settings === null ? await findDataDirectory(flags) : null;
   const bindir = pgdata === null ? findBindir(flags.bindir) : findNodeBindir(pgdata, flags.bindir);
   const own = pgdata === null ? null : nodeRepository(pgdata);
@@ -61,6 +63,8 @@ export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Prom
   }
   if (process.geteuid?.() === 0 && !isDryRun) createServerDirectory(home, 0o700, serverAccount());
   becomeServerUser();
+  // The directory's former owner can no longer add to it.
+  if (!isDryRun) requireUsable(home, mayResume);
   useLibpqOf(bindir);
   const otherBindirs = flags.bindir === undefined ? [] : [configuredBindir(flags.bindir) ?? ""];
   const request = { wish, home, bindir, otherBindirs, pgdata, isDryRun, format };
@@ -71,11 +75,11 @@ export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Prom
   if (own !== null) await restoreInto(own, { ...request, archiveWarning }, terminal);
 }
 
-function requireUsable(home: string): void {
+function requireUsable(home: string, mayResume: boolean): void {
   if (Buffer.byteLength(home) > maxDirectoryBytes || /[\p{Cc},"]/u.test(home))
     throw new CliError("bad-usage", `"${home}" cannot hold a Unix socket`, "Choose a shorter, plain path.");
   const entries = existsSync(home) ? readdirSync(home).filter((name) => name !== "lost+found") : [];
-  if (entries.length > 0 && !entries.includes(unfinishedFile))
+  if (entries.length > 0 && !(mayResume && entries.includes(unfinishedFile)))
     throw new CliError("not-empty", `directory "${home}" is not empty`, "Choose a new directory.");
 }
 

@@ -7,6 +7,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
 import { CliError } from "../../../../cli/errors.js";
+import { followSafely } from "../../../../cli/privileges/root.js";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { parseJson } from "./files.js";
 import { listenAddress, listenersOf, type ProxySettings } from "./settings.js";
@@ -57,5 +58,5 @@ export function savePendingChanges(directory: string, changes: PendingChanges): 
 }
 
 export function clearPendingChanges(directory: string): void {
-  rmSync(pendingChangesFile(directory), { force: true });
+  followSafely(directory, (name) => rmSync(pendingChangesFile(name), { force: true }));
 }
