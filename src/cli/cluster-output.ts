@@ -9,7 +9,13 @@ import { bracketed } from "../control/api/view.js";
 import { isAboutSlowPrimary } from "../control/server/speed.js";
 import type { MemberView, NodeView } from "../control/view/node-view.js";
 import { withAlignedPositions } from "../control/view/positions.js";
-import { describeUpstream, healthyPrimary, leadingMember, standbyLeaderOf } from "../control/view/progress.js";
+import {
+  describeUpstream,
+  healthyPrimary,
+  leadingMember,
+  standbyLeaderOf,
+  whyNoQuorum,
+} from "../control/view/progress.js";
 import { replicationTree } from "../control/view/tree.js";
 import { differingVersions, pendingChanges } from "../control/view/versions.js";
 import { cliFeatures } from "./features.js";
@@ -228,9 +234,7 @@ function footer(view: NodeView, colors: Colors): string[] {
   if (view.self.state === "removed") {
     lines.push(colors.red(` ${printable(view.self.name)} was removed from this cluster; this is its last known state`));
   } else if (!view.quorum) {
-    lines.push(
-      colors.red(` ${printable(view.self.name)} cannot reach a majority of the members; this list may be out of date`),
-    );
+    lines.push(colors.red(` ${printable(view.self.name)} ${whyNoQuorum(view)}; this list may be out of date`));
   }
   if (view.phase !== "steady" && view.phase !== "empty") {
     lines.push(colors.yellow(` A failover is in progress: ${describeUnfinishedSwitchover(view)}`));

@@ -7,7 +7,7 @@ import type { HistoryEntry } from "../control/state/control-state.js";
 import { formatToken } from "../control/values/token.js";
 import type { MemberView, NodeView } from "../control/view/node-view.js";
 import { withAlignedPositions } from "../control/view/positions.js";
-import { describeUpstream, standbyLeaderOf, whyNotPromoted } from "../control/view/progress.js";
+import { describeUpstream, standbyLeaderOf, whyNoQuorum, whyNotPromoted } from "../control/view/progress.js";
 import { differingVersions } from "../control/view/versions.js";
 import type { PageCards } from "./features.js";
 import { httpFeatures } from "./features.js";
@@ -78,6 +78,8 @@ export interface PageState extends PageCards {
   readonly synchronous: NodeView["synchronous"];
   readonly paused: boolean;
   readonly quorum: boolean;
+  /** Follows the node's name. Present only without `quorum`. */
+  readonly whyNoQuorum?: string;
   readonly leaseMs: number;
   /** The time left on the primary's lease, as far as this node knows. */
   readonly leaseRemainingMs: number | null;
@@ -142,6 +144,7 @@ export function pageState(fullView: NodeView, takesChanges: boolean, nowMs: numb
     synchronous: view.synchronous,
     paused: view.paused,
     quorum: view.quorum,
+    ...(!view.quorum && { whyNoQuorum: whyNoQuorum(view) }),
     leaseMs: view.leaseMs,
     leaseRemainingMs: own ? view.self.leaseRemainingMs : (primary?.leaseRemainingMs ?? null),
     // A node reports itself as primary only while its lease is open.

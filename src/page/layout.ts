@@ -127,7 +127,7 @@ export function headline(state: PageState): string {
       "in maintenance",
     );
   if (!state.quorum)
-    return `${state.node} cannot reach a majority of the members; this page may be out of date.${gone}`;
+    return `${state.node} ${state.whyNoQuorum ?? "cannot reach a majority of the members"}; this page may be out of date.${gone}`;
   if (isStopped(state)) return `The cluster is stopped for the ${state.operation?.kind ?? "running operation"}.`;
   if (state.upstream !== undefined) {
     const leader = state.members.find(({ isStandbyLeader }) => isStandbyLeader);

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isActive } from "../../control/operations/progress.js";
 import type { Operation } from "../../control/state/operations/record.js";
 import { isUnable, unableBecause } from "../../control/values/unable.js";
+import { whyNoQuorum } from "../../control/view/progress.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { switchoverProgress } from "../output/switchover-progress.js";
@@ -29,7 +30,7 @@ export async function follow(
   const showTasks = taskProgress(terminal);
   for (let untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
     const view = await readView(agent).catch(unableBecause);
-    let problem = isUnable(view) ? view.why : "the node has no contact with a majority";
+    let problem = isUnable(view) ? view.why : `the node ${whyNoQuorum(view)}`;
     if (!isUnable(view)) {
       const operation = view.operations?.find((operation) => operation.id === id);
       if (operation === undefined) problem = "the node does not know it";

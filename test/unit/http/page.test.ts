@@ -126,6 +126,8 @@ test("the summary covers a healthy cluster, a pause, a failover and a lost major
   assert.equal(pill({ ...state, phase: "recruit" }).text, "failover in progress");
   assert.equal(pill({ ...state, quorum: false }).tone, "bad");
   assert.match(headline({ ...state, quorum: false }), /a cannot reach a majority/);
+  const members = primaryView().members.map((member) => ({ ...member, lastSeenMs: 100 }));
+  assert.match(headline(pageState(primaryView({ quorum: false, members }), true)), /^a knows no Raft leader, although/);
   assert.equal(pill({ ...state, writable: false }).text, "no primary accepts writes");
   const down = fakeMember(3, "c", { role: "stopped", state: "unreachable" });
   const degraded = pageState(primaryView({ members: [fakeMember(1, "a"), fakeMember(2, "b"), down] }), true);

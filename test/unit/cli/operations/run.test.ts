@@ -69,5 +69,5 @@ test("a refused step exits with the status of the refusal, and a failed or cance
 });
 
 test("the CLI stops following an operation through a node that has no majority", async (t) => {
-  await assert.rejects(run(t, recording({}, false), 1), { exitCode: 1, message: /no contact with a majority/ });
+  await assert.rejects(run(t, recording({}, false), 1), { exitCode: 1, message: /cannot reach a majority/ });
 });
