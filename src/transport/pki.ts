@@ -74,11 +74,15 @@ export function createRequest(keyFile: string): Promise<string> {
   return openssl(["req", "-new", "-config", "config", "-key", keyFile, "-subj", "/CN=request"], { config });
 }
 
-/** Returns a self-signed CA certificate for the key. */
-export async function createAuthority(keyFile: string): Promise<string> {
+/** Returns a self-signed CA certificate for the key. @param endorsements see endorsement.ts */
+export async function createAuthority(keyFile: string, endorsements: readonly string[] = []): Promise<string> {
   return sign({
     commonName: `pg_replica CA ${randomBytes(4).toString("hex")}`,
-    extensions: ["basicConstraints = critical, CA:TRUE, pathlen:0", "keyUsage = critical, keyCertSign, cRLSign"],
+    extensions: [
+      "basicConstraints = critical, CA:TRUE, pathlen:0",
+      "keyUsage = critical, keyCertSign, cRLSign",
+      ...(endorsements.length > 0 ? [`subjectAltName = ${endorsements.join()}`] : []),
+    ],
     lifetimeMs: authorityLifetimeMs,
     request: await createRequest(keyFile),
     issuer: null,

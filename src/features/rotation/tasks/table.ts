@@ -15,6 +15,7 @@ import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { describeError } from "../../../control/errors.js";
 import { findPassword, parseConninfo } from "../../../postgres/client/conninfo.js";
 import { readBytes, readText } from "../../../storage/limited-read.js";
+import { endorse } from "../../../transport/endorsement.js";
 import {
   createAuthority,
   createRequest,
@@ -45,7 +46,10 @@ interface NodeFacts {
 
 export async function createNextAuthority(_: null): Promise<{ certificate: string; key: string }> {
   const key = generateKey();
-  const certificate = await withFile(key, createAuthority);
+  const formerKey = await readText(files.caKey);
+  const former = findIssuer(await readText(files.ca), formerKey);
+  const endorsements = former === undefined ? [] : endorse(former, formerKey, key);
+  const certificate = await withFile(key, (keyFile) => createAuthority(keyFile, endorsements));
   return { certificate: new X509Certificate(certificate).toString(), key };
 }
 
