@@ -116,6 +116,8 @@ export interface Network {
   certificateEndMs(): number | null;
   /** The trusted CAs that pg_replica has created, as PEM text. Empty unless the HTTP endpoint uses TLS. */
   authorities?(): string;
+  /** The CAs with which the members verify one another, as PEM text. Null if they do not require TLS. */
+  peerCa?(): string | null;
 }
 
 /** The state directory. Writes are atomic, and durable when they resolve. */

@@ -46,6 +46,7 @@ export function memberFor(feature: AgentFeature, node: FeatureMember, clock: Clo
       whyNoPrimary: (dsn) => network.whyNoPrimary(dsn),
       isAuthenticated: () => network.isAuthenticated(),
       authorities: () => network.authorities?.() ?? "",
+      peerCa: () => network.peerCa?.() ?? null,
     },
     server: {
       inspect: (text, values) => node.server.inspect(text, values),

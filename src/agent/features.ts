@@ -87,7 +87,10 @@ export interface Running<Node = unknown> {
 /** See feature-powers.ts. */
 export interface FeatureMember extends NodeContext {
   readonly access: FeatureAccess;
-  readonly network: Pick<Network, "request" | "addressesOf" | "whyNoPrimary" | "isAuthenticated" | "authorities">;
+  readonly network: Pick<
+    Network,
+    "request" | "addressesOf" | "whyNoPrimary" | "isAuthenticated" | "authorities" | "peerCa"
+  >;
   readonly server: Pick<LocalServer, "inspect" | "writeRecord" | "loginRoles">;
   readonly startedAtMs: number;
   readonly driver: { status(): { readonly applied: number } };

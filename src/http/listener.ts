@@ -21,7 +21,13 @@ export function createListener(options: AppOptions): RequestListener {
       outgoing.writeProcessing();
       return socket.writable;
     };
-    const request: HttpRequest = { method, headers, body: incoming, sendProcessing };
+    const request: HttpRequest = {
+      method,
+      headers,
+      body: incoming,
+      isEncrypted: "encrypted" in socket,
+      sendProcessing,
+    };
     const path = pathOf(url);
     const certified = "authorized" in socket && socket.authorized === true;
     if (isWrite(method, path))

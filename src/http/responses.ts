@@ -16,6 +16,7 @@ export interface RequestHead {
 export interface HttpRequest extends RequestHead {
   /** For `readBody`. */
   readonly body: BodyStream;
+  readonly isEncrypted?: boolean;
   /** Sends "102 Processing", after which the reply is still to come. Returns false if the client has gone. */
   readonly sendProcessing?: () => boolean;
 }

@@ -1,12 +1,14 @@
 /** The HTTP endpoint of a node (pg_replica.http_port): health checks, cluster state and metrics. */
-import { createServer, type Server } from "node:http";
+import { createServer, type RequestListener, type Server } from "node:http";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
 import type { Server as Entrance, Socket } from "node:net";
 import type { NodeView } from "../control/view/node-view.js";
 import { ConnectionLimiter } from "../transport/connection-limiter.js";
+import type { TlsFiles } from "../transport/credentials.js";
 import { closeAll, listen } from "../transport/listener.js";
 import { TlsQueue } from "../transport/tls-queue.js";
 import { createListener } from "./listener.js";
+import { memberSniCallback } from "./member-tls.js";
 import type { AppOptions } from "./reads.js";
 
 export interface HttpServerOptions {
@@ -19,6 +21,8 @@ export interface HttpServerOptions {
   readonly part?: AppOptions["part"];
   /** Null or absent: plain HTTP. */
   readonly tls?: HttpTls | null;
+  /** See member-tls.ts. Returns null while the cluster has no TLS. */
+  readonly memberTls?: () => TlsFiles | null;
   readonly page?: AppOptions["page"];
   readonly protectReads?: AppOptions["protectReads"];
   readonly onRequestError: (text: string) => void;
@@ -58,10 +62,20 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
     perAddress: newPerAddress,
     strangers: newPerSecond,
   });
-  let server = makeServer(options);
-  const start = (socket: Socket) => void server.emit("connection", socket);
+  const listener = createListener(options);
   const isTls = options.tls !== undefined && options.tls !== null;
-  const queue = isTls ? new TlsQueue({ start, timeoutMs: options.requestTimeoutMs ?? requestTimeoutMs }) : null;
+  let server = makeServer(options, listener);
+  /** Serves the TLS connections of a port that otherwise speaks plain HTTP. It is created for the first one. */
+  let secondServer: TlsServer | undefined;
+  const startPlain = (socket: Socket) => void server.emit("connection", socket);
+  const queue = new TlsQueue({
+    start(socket) {
+      if (!isTls) secondServer ??= makeTlsServer(options, listener);
+      (secondServer ?? server).emit("connection", socket);
+    },
+    ...(!isTls && { onPlain: startPlain }),
+    timeoutMs: options.requestTimeoutMs ?? requestTimeoutMs,
+  });
   let entrances: readonly Entrance[] = [];
   return {
     start: async () => {
@@ -71,8 +85,8 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
         setting: "pg_replica.http_port",
         onSocket: (socket) => {
           if (limiter.admit(socket) === null) return;
-          if (queue === null) start(socket);
-          else queue.add(socket);
+          if (isTls || options.memberTls?.()) queue.add(socket);
+          else startPlain(socket);
         },
         onProblem: (text) => options.onRequestError(`HTTP endpoint: ${text}`),
       });
@@ -81,7 +95,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
       if (!isTls) return;
       // Whether a server asks for client certificates is fixed when it is created.
       const previous = server;
-      server = makeServer({ ...options, tls });
+      server = makeServer({ ...options, tls }, listener);
       previous.close();
       // Close existing connections, whose client certificates may no longer be accepted.
       limiter.clear();
@@ -89,6 +103,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
     stop: async () => {
       const closed = closeAll(entrances);
       server.close();
+      secondServer?.close();
       limiter.clear();
       await closed;
     },
@@ -96,10 +111,12 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
 }
 
 /** Creates a server that does not listen. It receives the connections that the limiter admits. */
-export function makeServer(options: HttpServerOptions): Server | TlsServer {
-  const listener = createListener(options);
-  const timeoutMs = options.requestTimeoutMs ?? requestTimeoutMs;
-  const limits = {
+export function makeServer(options: HttpServerOptions, listener = createListener(options)): Server | TlsServer {
+  return options.tls ? makeTlsServer(options, listener) : timed(createServer(limitsOf(options), listener));
+}
+
+function limitsOf({ requestTimeoutMs: timeoutMs = requestTimeoutMs }: HttpServerOptions) {
+  return {
     requireHostHeader: false,
     maxHeaderSize: maxHeaderBytes,
     requestTimeout: timeoutMs,
@@ -107,18 +124,23 @@ export function makeServer(options: HttpServerOptions): Server | TlsServer {
     keepAliveTimeout: keepAliveTimeoutMs,
     connectionsCheckingInterval: timeoutMs / 10,
   };
-  const { tls } = options;
-  if (tls === undefined || tls === null) return timed(createServer(limits, listener));
+}
+
+/** Without `options.tls`, it accepts only the clients that ask for the member's certificate. */
+function makeTlsServer(options: HttpServerOptions, listener: RequestListener): TlsServer {
+  const { tls, memberTls } = options;
+  const limits = limitsOf(options);
   const server = createTlsServer(
     {
       ...limits,
       ...tls,
+      ...(memberTls && { SNICallback: memberSniCallback(memberTls) }),
       // Without a list, Node.js would load its own CA certificates, which take memory and are never used.
-      ca: tls.ca ?? [],
+      ca: tls?.ca ?? [],
       minVersion: "TLSv1.2",
-      handshakeTimeout: timeoutMs,
+      handshakeTimeout: limits.requestTimeout,
       // A missing or untrusted certificate leaves the client unauthenticated, because health checks have none.
-      requestCert: tls.ca !== undefined,
+      requestCert: tls?.ca !== undefined,
       rejectUnauthorized: false,
     },
     listener,

@@ -3,8 +3,12 @@ import { X509Certificate } from "node:crypto";
 
 /** Returns the certificates in a PEM text, ignoring anything else in it. */
 export function parseCertificates(pem: string): X509Certificate[] {
-  const blocks = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
-  return blocks.map((block) => new X509Certificate(block));
+  return certificateBlocks(pem).map((block) => new X509Certificate(block));
+}
+
+/** The same as text, without checking it. */
+export function certificateBlocks(pem: string): string[] {
+  return pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
 }
 
 /** True for a CA that `createAuthority` in src/transport/pki.ts has made. */

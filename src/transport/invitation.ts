@@ -1,5 +1,5 @@
 /**
- * How a container without credentials obtains a join token from a member, when all they share is the join secret.
+ * How a container without credentials obtains a join token or the CA from a member, when all they share is the join secret.
  *
  * The client cannot verify the member's certificate yet. Each side therefore proves that it knows the secret with an HMAC over
  * keying material of this TLS session, so a proof can be neither replayed nor relayed, and the secret is never sent.
@@ -13,6 +13,9 @@ import { parseJoinToken, type TokenContents } from "./join-token.js";
 
 const invitationSchema = v.object({ token: v.string(), proof: v.string() });
 export type Invitation = v.InferOutput<typeof invitationSchema>;
+
+const signedCaSchema = v.object({ ca: v.string(), proof: v.string() });
+export type SignedCa = v.InferOutput<typeof signedCaSchema>;
 
 function prove(secret: string, session: Buffer, statement: string): string {
   return createHmac("sha256", secret).update(session).update(statement).digest("hex");
@@ -36,20 +39,59 @@ export function signInvitation(token: string, secret: string, session: Buffer): 
   return { token, proof: prove(secret, session, `token ${token}`) };
 }
 
+/** True if such a request asks only for the CA. A release before 0.9.0 overlooks that, and sends a token. */
+export function asksForCa(args: Readonly<Record<string, unknown>>): boolean {
+  return args.onlyCa === true;
+}
+
+export function signCa(ca: string, secret: string, session: Buffer): SignedCa {
+  return { ca, proof: prove(secret, session, `ca ${ca}`) };
+}
+
+/**
+ * @returns the cluster's CA certificates, or null if the member runs a release before 0.9.0
+ * @throws TransportError unless the answer comes from a holder of the secret
+ */
+export async function requestCa(address: string, secret: string): Promise<string | null> {
+  const { response, session } = await ask(address, secret, { onlyCa: true });
+  if (!response.ok) throw new TransportError("TRANSPORT_DENIED", describeRefusal(response));
+  const { result } = response;
+  if (v.is(signedCaSchema, result) && isProof(result.proof, signCa(result.ca, secret, session).proof)) return result.ca;
+  if (signedToken(result, secret, session) !== null) return null;
+  throw unproved(address);
+}
+
 /**
  * @returns a join token, or the reason for a refusal, which anyone at that address could have sent
  * @throws TransportError if no member answers, or the answer does not come from a holder of the secret
  */
 export async function requestInvitation(address: string, secret: string): Promise<TokenContents | Unable> {
+  const { response, session } = await ask(address, secret, {});
+  if (!response.ok) return unable(describeRefusal(response));
+  const token = signedToken(response.result, secret, session);
+  if (token === null) throw unproved(address);
+  return token;
+}
+
+async function ask(address: string, secret: string, args: Readonly<Record<string, unknown>>) {
   let session: Buffer = Buffer.alloc(0);
   const response = await exchange(address, null, (material) => {
     session = material;
-    return { kind: "enroll", args: { joinProof: prove(secret, session, "request") } };
+    return { kind: "enroll", args: { ...args, joinProof: prove(secret, session, "request") } };
   });
-  if (!response.ok) return unable([response.message, response.hint].filter(Boolean).join(". "));
-  const { success, output } = v.safeParse(invitationSchema, response.result);
-  const isSigned = success && isProof(output.proof, signInvitation(output.token, secret, session).proof);
-  const token = isSigned ? parseJoinToken(output.token) : null;
-  if (token !== null) return token;
-  throw new TransportError("TRANSPORT_DENIED", `the node at ${address} does not know the join secret`);
+  return { response, session };
+}
+
+function signedToken(result: unknown, secret: string, session: Buffer): TokenContents | null {
+  const isSigned =
+    v.is(invitationSchema, result) && isProof(result.proof, signInvitation(result.token, secret, session).proof);
+  return isSigned ? parseJoinToken(result.token) : null;
+}
+
+function describeRefusal({ message, hint }: { readonly message: string; readonly hint?: string | undefined }): string {
+  return [message, hint].filter(Boolean).join(". ");
+}
+
+function unproved(address: string): TransportError {
+  return new TransportError("TRANSPORT_DENIED", `the node at ${address} does not know the join secret`);
 }

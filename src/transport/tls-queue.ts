@@ -8,6 +8,8 @@ import type { Socket } from "node:net";
 export interface TlsQueueOptions {
   /** Starts the handshake. Any bytes received so far are still in the socket. */
   readonly start: (socket: Socket) => void;
+  /** If set, receives at once the connections that do not begin with a TLS handshake. Their first bytes are still in the socket. */
+  readonly onPlain?: (socket: Socket) => void;
   /** The time limit for a connection to send data and reach its turn. */
   readonly timeoutMs: number;
   readonly nowMs?: () => number;
@@ -17,6 +19,15 @@ export interface TlsQueueOptions {
 const restFactor = 3;
 /** A handshake seems to take seconds if this process is paused during it, and members then need to reconnect. */
 const maxRestMs = 300;
+
+/** The first byte of a TLS record that holds a handshake message. */
+const handshakeRecord = 0x16;
+
+function beginsHandshake(socket: Socket): boolean {
+  const first: Buffer = socket.read(1);
+  socket.unshift(first);
+  return first[0] === handshakeRecord;
+}
 
 export class TlsQueue {
   readonly #options: TlsQueueOptions;
@@ -42,6 +53,12 @@ export class TlsQueue {
       // The peer closed its side without sending anything.
       if (socket.readableLength === 0) {
         end();
+        return;
+      }
+      const { onPlain } = this.#options;
+      if (onPlain !== undefined && !beginsHandshake(socket)) {
+        letGo();
+        onPlain(socket);
         return;
       }
       const others = this.#waiting.get(address) ?? new Map<Socket, () => void>();

@@ -48,4 +48,5 @@ spec:
   ports:
     - { name: postgresql, port: 5432, targetPort: postgresql }
     - { name: raft, port: 7400, targetPort: raft }
-    - { name: http, port: 8008, targetPort: http }
+    # The proxies use TLS on this port, so a service mesh must not take it for plain HTTP.
+    - { name: http, port: 8008, targetPort: http, appProtocol: tcp }

@@ -6,6 +6,7 @@ import type { NodeView } from "../../control/view/node-view.js";
 import type { Dispatch } from "../../http/commands.js";
 import type { ReadPageFile } from "../../http/page.js";
 import { createHttpServer, type HttpServer, type HttpTls } from "../../http/server.js";
+import type { TlsFiles } from "../../transport/credentials.js";
 import type { OptionalPart } from "../runtime/containment.js";
 import type { Logger } from "../runtime/logger.js";
 import { loadHttpConfigToken, loadHttpToken } from "./credentials.js";
@@ -13,6 +14,7 @@ import { loadHttpConfigToken, loadHttpToken } from "./credentials.js";
 export interface HttpEndpointOptions {
   readonly config: () => AgentConfig;
   readonly tls: () => HttpTls | null;
+  readonly memberTls: () => TlsFiles | null;
   readonly page: ReadPageFile | undefined;
   readonly view: () => NodeView;
   readonly coreView: () => NodeView;
@@ -44,7 +46,7 @@ export class HttpEndpoint {
 
   /** Returns null if the endpoint is disabled. */
   #create(): HttpServer | null {
-    const { config, tls, page, view, coreView, part, command, log } = this.#options;
+    const { config, tls, memberTls, page, view, coreView, part, command, log } = this.#options;
     const { httpPort, listenAddresses } = config();
     if (httpPort === 0) return null;
     return createHttpServer({
@@ -55,6 +57,7 @@ export class HttpEndpoint {
       part,
       page,
       tls: tls(),
+      memberTls,
       protectReads: () => config().httpProtectReads,
       onRequestError: (text) => log.warning(text),
       writes: {

@@ -1,6 +1,8 @@
 /** Loads the cluster secret and this node's certificates. Replaced files take effect without a restart. */
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import type { HttpTls } from "../../http/server.js";
+import { certificateBlocks } from "../../storage/certificates.js";
+import type { TlsFiles } from "../../transport/credentials.js";
 import { certificateEndMs, describeExpiry } from "../../transport/index.js";
 import { isOwnAuthority, parseCertificates } from "../../transport/pki.js";
 import { describeWithHint } from "../errors.js";
@@ -26,6 +28,7 @@ export class SecretFiles {
   /** Cached because it is read several times per lease period. */
   #certificateEndMs: number | null = null;
   #authorities: string | null = null;
+  #peerCa: string | null = null;
   #expiryWarnedAtMs = Number.NEGATIVE_INFINITY;
   /** Serializes reloads of the files. */
   #reading: Promise<void> = Promise.resolve();
@@ -40,6 +43,21 @@ export class SecretFiles {
 
   get httpTls(): HttpTls | null {
     return this.#httpTls;
+  }
+
+  /** The files with which this node proves that it is a member. Null until its peers require them. */
+  get memberTls(): TlsFiles | null {
+    const { tls, optional } = this.#credentials;
+    return optional?.what === "tls" ? null : tls;
+  }
+
+  /** See `Network.peerCa`. */
+  get peerCa(): string | null {
+    // The file may hold other things too, such as a private key.
+    this.#peerCa ??= certificateBlocks(this.memberTls?.ca ?? "")
+      .map((block) => `${block}\n`)
+      .join("");
+    return this.#peerCa || null;
   }
 
   /** The expiry of this node's peer certificate, or null if it has none. */
@@ -130,6 +148,7 @@ export class SecretFiles {
   #use(credentials: Credentials): void {
     this.#credentials = credentials;
     this.#authorities = null;
+    this.#peerCa = null;
     for (const warning of credentials.warnings ?? []) this.#options.log.warning(warning);
     this.#certificateEndMs = credentials.tls === null ? null : certificateEndMs(credentials.tls.cert);
   }

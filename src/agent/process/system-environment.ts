@@ -218,6 +218,7 @@ function sockets(
   const http = new HttpEndpoint({
     config,
     tls: () => files.httpTls,
+    memberTls: () => files.memberTls,
     page,
     view: () => agent.view(),
     coreView: () => agent.coreView(),
@@ -267,6 +268,7 @@ function sockets(
     decodePayload: (subject, text) => decodePayload(files.credentials, subject, text),
     certificateEndMs: () => files.certificateEndMs,
     authorities: () => files.authorities,
+    peerCa: () => files.peerCa,
   };
   const provisioning = new Provisioning(agent, network, () => files.readAgain());
   const renewed = new RenewedFiles(agent, files);

@@ -22,6 +22,7 @@ export interface Login {
   readonly user?: string | undefined;
   readonly dbname: string;
   readonly sslmode?: string | undefined;
+  readonly sslrootcert?: string | undefined;
 }
 
 /** Tells the user what the URI cannot do, and what to do about it. */
@@ -40,8 +41,8 @@ export const uriFormats: Readonly<Record<DriverName, (connection: Connection, wa
 };
 
 /** The URL of one proxy, as a hosted service would print it. */
-export function plainUrl(endpoint: Endpoint, { user, dbname, sslmode }: Login): string {
-  return standardUri({ endpoints: [endpoint], user: user ?? null, dbname }, { sslmode });
+export function plainUrl(endpoint: Endpoint, { user, dbname, sslmode, sslrootcert }: Login): string {
+  return standardUri({ endpoints: [endpoint], user: user ?? null, dbname }, { sslmode, sslrootcert });
 }
 
 function libpq(connection: Connection): string {

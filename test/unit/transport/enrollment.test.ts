@@ -10,7 +10,13 @@ import { checkExpiry } from "../../../src/agent/process/readiness-probes.js";
 import { unable } from "../../../src/control/values/unable.js";
 import { requestEnrollment } from "../../../src/transport/enrollment.js";
 import { rpcRequest, type TlsFiles } from "../../../src/transport/index.js";
-import { knowsJoinSecret, requestInvitation, signInvitation } from "../../../src/transport/invitation.js";
+import {
+  knowsJoinSecret,
+  requestCa,
+  requestInvitation,
+  signCa,
+  signInvitation,
+} from "../../../src/transport/invitation.js";
 import { formatJoinToken, parseJoinToken, sha256 } from "../../../src/transport/join-token.js";
 import * as pki from "../../../src/transport/pki.js";
 import { startNode } from "./helpers.js";
@@ -134,4 +140,24 @@ test("an invitation needs the join secret on both sides, and its proofs hold for
   assert.doesNotMatch(JSON.stringify(first.args), /right/);
   assert.equal(knowsJoinSecret(first.args, "right", second.session), false);
   for (const joinProof of ["", 1, null]) assert.equal(knowsJoinSecret({ joinProof }, "right", first.session), false);
+});
+
+test("a container believes a CA, or that the member is too old to send one, only from a holder of the join secret", async (t) => {
+  const tls = await certify(t, "127.0.0.1");
+  const token = formatJoinToken({ secret: "ab".repeat(20), caHash: sha256("ca"), addresses: ["a:7400"] });
+  let answer = (session: Buffer): object => signCa("ours", "right", session);
+  const node = await startNode(t, 1, {
+    tls,
+    enroll: async (_, __, session) => ({ ok: true, result: answer(session) }),
+  });
+  const request = () => requestCa(`127.0.0.1:${node.port}`, "right");
+  assert.equal(await request(), "ours");
+  answer = (session) => signInvitation(token, "right", session);
+  assert.equal(await request(), null);
+  for (answer of [
+    (session: Buffer) => signCa("ours", "wrong", session),
+    (session: Buffer) => ({ ...signCa("ours", "right", session), ca: "theirs" }),
+    (session: Buffer) => signInvitation(token, "wrong", session),
+  ])
+    await assert.rejects(request(), /does not know the join secret/);
 });

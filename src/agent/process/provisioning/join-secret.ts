@@ -7,12 +7,19 @@ import { type Finding, warning } from "../../../control/values/findings.js";
 import { healthyPrimary } from "../../../control/view/progress.js";
 import { isMissing, removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
 import { readText } from "../../../storage/limited-read.js";
-import { type Invitation, knowsJoinSecret, signInvitation } from "../../../transport/invitation.js";
+import {
+  asksForCa,
+  type Invitation,
+  knowsJoinSecret,
+  type SignedCa,
+  signCa,
+  signInvitation,
+} from "../../../transport/invitation.js";
 import { generateTokenSecret, predatesCredentials } from "../../../transport/join-token.js";
 import type { AgentHandle } from "../../environment.js";
 import { CommandError } from "../../errors.js";
 import { readIssuer } from "./enroll.js";
-import { credentialsDirectory } from "./files.js";
+import { credentialFiles, credentialsDirectory } from "./files.js";
 
 const file = `${credentialsDirectory}/join.secret`;
 /** The entry point's link to PG_REPLICA_JOIN_SECRET_FILE, which Kubernetes updates without restarting the container. */
@@ -58,12 +65,14 @@ export async function invite(
   agent: Pick<AgentHandle, "view" | "command">,
   args: Readonly<Record<string, unknown>>,
   session: Buffer,
-): Promise<Invitation> {
+): Promise<Invitation | SignedCa> {
   const record = await currentRecord();
   if (record === null || !knowsJoinSecret(args, record.secret, session)) {
     const hint = "Give all containers the same PG_REPLICA_JOIN_SECRET.";
     throw new CommandError("join-token-unknown", "the join secret is not known to this node", hint);
   }
+  // The CA is public, so a revoked secret may still vouch for it.
+  if (asksForCa(args)) return signCa(await readText(credentialFiles.ca), record.secret, session);
   const requireValid = async () => {
     if (!predatesCredentials(record.seal, await readIssuer())) return;
     throw new CommandError("join-token-revoked", revoked, renewalHint);

@@ -27,6 +27,7 @@ export class PoolerCheck {
   readonly #options: PoolerCheckOptions;
   /** Sends the requests. */
   readonly #wake: () => void;
+  /** This and the results are by `poolerId`. */
   readonly #awaited = new Map<string, CheckRequest>();
   #results = new Map<string, { readonly findings: readonly Finding[]; readonly poolLimit?: number | undefined }>();
   #limits: LoginLimits | undefined;
@@ -50,12 +51,12 @@ export class PoolerCheck {
   }
 
   /** Null unless the pooler has yet to answer. */
-  requestFor(pooler: string): CheckRequest | null {
-    return this.#awaited.get(pooler) ?? null;
+  requestFor(poolerId: string): CheckRequest | null {
+    return this.#awaited.get(poolerId) ?? null;
   }
 
   findings(connected: readonly RosterEntry[]): Finding[] {
-    return [...connected.flatMap(({ name }) => this.#findingsOf(name)), ...this.#ofPools(connected)];
+    return [...connected.flatMap(({ id }) => this.#findingsOf(id)), ...this.#ofPools(connected)];
   }
 
   /** Joins a run that is in progress. */
@@ -68,23 +69,23 @@ export class PoolerCheck {
     await this.#running;
   }
 
-  answered(pooler: string, { id, problems, poolLimit }: CheckAnswer): void {
-    if (id !== this.id || !this.#awaited.delete(pooler)) return;
+  answered({ id: poolerId, name: pooler }: RosterEntry, { id, problems, poolLimit }: CheckAnswer): void {
+    if (id !== this.id || !this.#awaited.delete(poolerId)) return;
     const findings = problems.map(({ level, successor, problem, fix }): Finding => {
       const peer = this.#options.state().members.find(({ name }) => name === successor)?.id;
       const blocks = successor === anySuccessor || peer !== undefined ? ["switchover"] : [];
       const finding = { check: "pooler", level, subject: pooler, blocks, problem: `pooler ${pooler} ${problem}`, fix };
       return peer === undefined ? finding : { ...finding, peer };
     });
-    this.#results.set(pooler, { findings, poolLimit });
+    this.#results.set(poolerId, { findings, poolLimit });
   }
 
-  #findingsOf(pooler: string): readonly Finding[] {
-    return this.#results.get(pooler)?.findings ?? [];
+  #findingsOf(poolerId: string): readonly Finding[] {
+    return this.#results.get(poolerId)?.findings ?? [];
   }
 
   #ofPools(connected: readonly RosterEntry[]): Finding[] {
-    const limitOf = ({ name }: RosterEntry) => this.#results.get(name)?.poolLimit;
+    const limitOf = ({ id }: RosterEntry) => this.#results.get(id)?.poolLimit;
     // A container that was not checked is like the others with its key.
     const containers = connected.filter((entry) => entry.report.isReplaceable && limitOf(entry) !== undefined);
     const byKey = new Map(containers.map((entry) => [entry.report.digest, limitOf(entry)]));
@@ -105,20 +106,20 @@ export class PoolerCheck {
     if (limits !== undefined) this.#limits = (await withTimeout(clock, limitsTimeoutMs, limits)) ?? this.#limits;
     // A controller may have answered an earlier agent on this node.
     this.#id = Math.max(this.#id + 1, Math.floor(clock.wallMs()));
-    this.#results = new Map([...this.#results].filter(([known]) => poolers.some(({ name }) => name === known)));
-    for (const [at, { name }] of poolers.entries()) {
+    this.#results = new Map([...this.#results].filter(([known]) => poolers.some(({ id }) => id === known)));
+    for (const [at, { id }] of poolers.entries()) {
       const databases = this.#limits?.databases[roles[at] ?? ""] ?? [];
-      this.#awaited.set(name, { id: this.#id, nodes, databases, delayMs: at * spacingMs });
+      this.#awaited.set(id, { id: this.#id, nodes, databases, delayMs: at * spacingMs });
     }
     this.#wake();
     await waitUntil(clock, () => this.#awaited.size === 0, answerTimeoutMs);
-    for (const name of this.#awaited.keys()) {
+    for (const { id, name } of poolers.filter((pooler) => this.#awaited.has(pooler.id))) {
       // Silence does not show that a known problem has ended.
       const silent = { ...skipped("pooler", `pooler ${name} did not answer in time`), subject: name };
-      this.#results.set(name, { findings: [...this.#findingsOf(name).filter(isProblem), silent] });
+      this.#results.set(id, { findings: [...this.#findingsOf(id).filter(isProblem), silent] });
     }
     this.#awaited.clear();
-    this.#dueMs = clock.now() + (poolers.some(({ name }) => this.#findingsOf(name).length > 0) ? retryMs : everyMs);
+    this.#dueMs = clock.now() + (poolers.some(({ id }) => this.#findingsOf(id).length > 0) ? retryMs : everyMs);
   }
 }
 

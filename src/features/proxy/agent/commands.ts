@@ -4,7 +4,8 @@ import * as v from "valibot";
 import { CommandError } from "../../../agent/errors.js";
 import { command } from "../../../agent/requests/command.js";
 import { accepted, type CommandContext, requireCaughtUp } from "../../../agent/requests/context.js";
-import { checkedByHandler, flag, lenient, noArgs, outline } from "../../../agent/requests/schemas.js";
+import { checkedByHandler, flag, noArgs, outline } from "../../../agent/requests/schemas.js";
+import { abbreviate } from "../../../control/config/diff.js";
 import { describeError } from "../../../control/errors.js";
 import { nodeConfig } from "../../../control/state/config.js";
 import { currentHolder, memberById } from "../../../control/state/queries.js";
@@ -13,6 +14,9 @@ import type { PoolerRoles } from "../process/roles.js";
 import { poolerKeyId, poolerRoleName } from "../state/keys.js";
 import type { Route } from "../state/route.js";
 import { lookupRule, ordinaryRoles, type PoolerLookup, poolerMethods } from "../state/rules.js";
+import type { ClusterTrust } from "../state/trust.js";
+import { type PoolerPoll, pollSchema } from "./report.js";
+import type { TrustOffer } from "./trust-offer.js";
 
 export type RoleSecret = { readonly name: string; readonly secret: string };
 
@@ -25,62 +29,13 @@ export interface Admission {
   readonly hasManagedRules: boolean;
   /** True if the primary's pg_hba.conf names one of the users in a rule for which none is generated. */
   readonly hasOtherRules: boolean;
+  /** Absent unless the pooler can poll all members with it. */
+  readonly trust?: ClusterTrust | undefined;
 }
 
 export interface NodeWithServer {
   readonly server: Pick<LocalServer, "inspect"> & { readonly poolerRoles?: PoolerRoles };
 }
-
-const problemSchema = v.object({
-  level: v.picklist(["error", "warning", "unknown"]),
-  successor: v.optional(v.string()),
-  problem: v.string(),
-  fix: v.string(),
-});
-
-const word = v.pipe(v.string(), v.regex(/^[\w.:-]{1,253}$/));
-const addressesSchema = v.object({
-  host: word,
-  isLocal: v.boolean(),
-  primaryPort: v.optional(v.number()),
-  readPort: v.optional(v.number()),
-  pooledPort: v.number(),
-  poolMode: word,
-  pgbouncerVersion: v.optional(word),
-});
-
-const network = v.pipe(v.string(), v.regex(/^[\w.:%/-]{1,80}$/));
-const accessSchema = v.object({
-  sources: v.record(v.string(), network),
-  admit: v.pipe(v.array(network), v.readonly()),
-  isLocal: v.boolean(),
-  hasHaproxy: v.boolean(),
-  filtersPool: v.boolean(),
-});
-
-/** A `PoolerReport`, and the digest of the pooler's key. */
-const pollArgs = v.object({
-  digest: checkedByHandler<string>(),
-  name: checkedByHandler<string>(),
-  revision: lenient(v.string()),
-  state: lenient(v.picklist(["serving", "drained", "down"])),
-  usesLookup: flag,
-  canCheck: flag,
-  isReplaceable: flag,
-  checked: lenient(
-    v.object({
-      id: v.number(),
-      problems: v.pipe(v.array(problemSchema), v.readonly()),
-      poolLimit: lenient(v.number()),
-    }),
-  ),
-  isTrial: flag,
-  addresses: lenient(addressesSchema),
-  access: lenient(accessSchema),
-  /** Tells the pooler that its route still holds, without ending the poll. Returns false if the pooler has gone. */
-  sayUnchanged: lenient(v.function()),
-});
-export type PoolerPoll = v.InferOutput<typeof pollArgs>;
 
 const keyArgs = v.object({
   digest: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
@@ -99,7 +54,7 @@ function invalidArgument(path: string): CommandError {
 }
 
 export const pooler = command({
-  args: pollArgs,
+  args: pollSchema,
   result: outline<Route>(v.object({ revision: v.string(), status: v.string() })),
   permission: "poolerKey",
   runsOn: "receiver",
@@ -140,17 +95,27 @@ export const revokePooler = command({
   permission: "admin",
   runsOn: "receiver",
   protocol: 2,
-  async run(context, { id }) {
+  async run(context, { id }, { poolers }: { readonly poolers: { byKey(): Record<string, string[]> } }) {
     const { poolerKeys = [] } = context.state();
     const digest = poolerKeys.find((known) => poolerKeyId(known) === id);
     if (digest === undefined) {
-      const known = poolerKeys.map(poolerKeyId).join(", ") || "none";
-      throw badPooler(`pooler key "${String(id)}" does not exist`, `Registered keys: ${known}.`);
+      const message = id ? `pooler key "${String(id)}" does not exist` : "no pooler key was named";
+      throw badPooler(message, `Registered keys: ${describeKeys(poolers.byKey())}.`);
     }
     accepted(context, await context.submit({ type: "poolerKey", digest, valid: false }));
     return `pooler key ${id} revoked`;
   },
 });
+
+function describeKeys(byKey: Readonly<Record<string, readonly string[]>>): string {
+  const describe = (users: readonly string[]) =>
+    users.length === 0 ? "no pooler is connected" : `used by ${abbreviate(users)}`;
+  return (
+    Object.entries(byKey)
+      .map(([id, users]) => `${id} (${describe(users)})`)
+      .join(", ") || "none"
+  );
+}
 
 export const hasPoolerLookup = command({
   args: noArgs,
@@ -177,7 +142,7 @@ export const poolerLookups = command({
 async function admit(
   context: CommandContext,
   args: v.InferOutput<typeof admitArgs>,
-  { server }: NodeWithServer,
+  { server, offer }: NodeWithServer & { readonly offer: TrustOffer },
 ): Promise<Admission> {
   const { digest, verifier, isNew, isForwarded } = args;
   const users = args.users.length === 0 ? [ordinaryRoles] : args.users;
@@ -213,6 +178,7 @@ async function admit(
     hasManagedRules: [document.postgresql, ...Object.values(document.nodes ?? {})].some((part) => part?.pg_hba),
     hasOtherRules: named.length > managed.length,
     superusers: roles.flatMap((role) => (role.isSuperuser ? role.name : [])),
+    ...(offer.trust && !offer.hasOldMembers && { trust: offer.trust }),
   };
 }
 

@@ -17,13 +17,22 @@ import { Queue } from "../../../storage/queue.js";
 import { poolerKeyId } from "../state/keys.js";
 import { hasCopies } from "../state/older-releases.js";
 import { plannedPause } from "../state/pause.js";
-import { type CheckRequest, neededLeaseWaitMs, type Route, routePollMs, type ServerAddress } from "../state/route.js";
+import {
+  type CheckRequest,
+  maxProblems,
+  neededLeaseWaitMs,
+  type Route,
+  routePollMs,
+  type ServerAddress,
+} from "../state/route.js";
 import { mergeByCause } from "../state/same-cause.js";
 import { PoolerCheck, type PoolerCheckOptions } from "./check.js";
-import { type PoolerPoll, revokedKey } from "./commands.js";
+import { revokedKey } from "./commands.js";
 import type { OwnNode } from "./own-node.js";
-import { Roster, type RosterEntry } from "./roster.js";
+import type { PoolerPoll } from "./report.js";
+import { poolerId, Roster, type RosterEntry } from "./roster.js";
 import { PoolerSweep, type PoolerSweepOptions } from "./sweep.js";
+import { TrustOffer } from "./trust-offer.js";
 
 type Components = Pick<FeatureMember, "readBarrier" | "lease" | "driver" | "serverStatus" | "switchoverProgress">;
 
@@ -31,7 +40,7 @@ export interface PoolersOptions extends NodeContext, Components {
   readonly server: PoolerSweepOptions["server"] & PoolerCheckOptions["server"];
   /** The agent's start, if that was earlier. */
   readonly startedAtMs?: number;
-  readonly network?: Pick<Network, "authorities">;
+  readonly network?: Pick<Network, "authorities" | "peerCa">;
   readonly ownNode?: OwnNode | undefined;
   /** Contains the errors of `ownNode`, without which the route to the primary still works. */
   readonly ownNodePart?: Pick<OptionalPart, "run" | "isFailing">;
@@ -46,6 +55,7 @@ const answersPerRound = 10;
 
 export class Poolers {
   readonly roster: Roster;
+  readonly offer: TrustOffer;
   readonly #options: PoolersOptions;
   readonly #startedAtMs: number;
   readonly #sweep: PoolerSweep;
@@ -60,6 +70,7 @@ export class Poolers {
     this.#options = options;
     this.#startedAtMs = options.startedAtMs ?? options.clock.now();
     this.roster = new Roster(options);
+    this.offer = new TrustOffer(options);
     this.#sweep = new PoolerSweep(options);
     this.#check = new PoolerCheck(options, () => this.#wake());
   }
@@ -93,10 +104,11 @@ export class Poolers {
     });
     const mayBeCutOff = !lease.live || this.#hasLostAddress(selfId);
     const missed = mayBeCutOff ? [] : this.roster.findings(splitAddress(self.address).host);
-    const crowded = connected.length > mostPoolers ? [tooMany(connected.length)] : [];
+    const crowded = connected.length > mostPoolers ? [tooMany(this.byKey())] : [];
     const fencedEarly =
       connected.length > 0 && state().durability.inForce !== null ? checkWait(config().leaseWaitMs) : [];
-    return mergeByCause([...outdated, ...this.#check.findings(connected), ...missed, ...crowded, ...fencedEarly]);
+    const ofPoolers = mergeByCause([...outdated, ...this.#check.findings(connected), ...missed]);
+    return [...mostUrgent(ofPoolers), ...crowded, ...fencedEarly];
   }
 
   /** On the primary, renews the findings about new connections of the poolers. */
@@ -130,25 +142,25 @@ export class Poolers {
   /** Resolves when there is something new for the pooler. */
   async poll(report: PoolerPoll): Promise<Route> {
     const { digest, revision, state: reported, canCheck, checked } = report;
-    const name = String(report.name);
+    const id = poolerId(report);
     this.#requireKey(digest);
     // A controller, which can check, gets the rules in its other polls.
-    if (report.isTrial) return this.#answer(name, canCheck ? this.#revision() : revision);
+    if (report.isTrial) return this.#answer(id, canCheck ? this.#revision() : revision);
     this.#refreshOwnNode();
-    if (checked !== undefined) this.#check.answered(name, checked);
     const status = this.#status();
     const isCurrent = revision === this.#revision(status);
     const isDraining = status === "drain";
     // A report that predates this drain says nothing about it: the pooler may be about to resume.
     const drainedFor = isCurrent && isDraining && reported === "drained" ? this.#options.switchoverProgress() : null;
-    const entry = this.roster.heard(name, report, drainedFor);
+    const entry = this.roster.heard(report, drainedFor);
+    if (checked !== undefined) this.#check.answered(entry, checked);
     // A pooler has one request open at a time, so one that is still draining or checking must be free to report again.
-    if (isCurrent && !(isDraining && reported === "serving") && this.#checkFor(name, status) === null) {
+    if (isCurrent && !(isDraining && reported === "serving") && this.#checkFor(id, status) === null) {
       this.#wake(revision);
       await this.#hold(entry, status === "open" && reported === "serving" ? report.sayUnchanged : undefined);
       this.#requireKey(digest);
     }
-    return this.#answer(name, revision);
+    return this.#answer(id, revision);
   }
 
   /** Resolves at a change, or when the pooler is due to report again. Until then, its open connection counts as a sign of life. */
@@ -227,7 +239,7 @@ export class Poolers {
 
   #revision(status = this.#status()): string {
     const { driver, ownNode } = this.#options;
-    return `${driver.status().applied} ${status} ${this.#check.id} ${ownNode?.revision ?? 0} ${ownNode?.rulesId ?? ""}`;
+    return `${driver.status().applied} ${status} ${this.#check.id} ${this.offer.revision} ${ownNode?.revision ?? 0} ${ownNode?.rulesId ?? ""}`;
   }
 
   #status(): Route["status"] {
@@ -257,6 +269,7 @@ export class Poolers {
     const fromHolder = holder?.id === this.#options.selfId;
     const authorities = fromHolder && this.#options.network?.authorities?.();
     const status = this.#status();
+    const { trust } = this.offer;
     const check = this.#checkFor(pooler, status);
     const { ownNode, ownNodePart, selfId } = this.#options;
     const self = memberById(state, selfId);
@@ -273,6 +286,8 @@ export class Poolers {
       primary: holder === undefined ? null : serverAddress(holder),
       agents: state.members.flatMap((member) => agentUrl(member) ?? []),
       ...(authorities && { authorities }),
+      ...(trust && { trust }),
+      ...(trust && this.offer.hasOldMembers && { hasOldMembers: true }),
       ...(check && { check }),
       servers: state.members.filter(({ kind }) => kind === "data").map(serverAddress),
       ...(ownNode &&
@@ -283,13 +298,24 @@ export class Poolers {
   }
 }
 
+/** Keeps the order. A node publishes only so many findings, and those of the poolers must not crowd out its own. */
+function mostUrgent(findings: readonly Finding[]): Finding[] {
+  const urgency = ({ blocks, level }: Finding) =>
+    blocks.length > 0 ? 3 : ["unknown", "warning", "error"].indexOf(level);
+  const kept = findings.toSorted((a, b) => urgency(b) - urgency(a)).slice(0, maxProblems);
+  return findings.filter((finding) => kept.includes(finding));
+}
+
 function agentUrl({ httpAddress }: Member): string | null {
   return httpAddress === null || httpAddress.startsWith("https://") ? httpAddress : `http://${httpAddress}`;
 }
 
-function tooMany(count: number): Finding {
+function tooMany(byKey: Readonly<Record<string, readonly string[]>>): Finding {
+  const count = Object.values(byKey).flat().length;
+  const [key, users] = Object.entries(byKey).reduce((a, b) => (b[1].length > a[1].length ? b : a));
   const problem = `${count} proxies follow the cluster, and its nodes can serve little more than ${mostPoolers}`;
-  return warning("pooler", "proxies", problem, "Let several applications on one host share a proxy.");
+  const fix = `Let several applications on one host share a proxy. Pooler key ${key} has ${users.length}; if they are not yours, run "pg_replica pgbouncer revoke ${key}".`;
+  return warning("pooler", "proxies", problem, fix);
 }
 
 /** In quorum mode, warns if the primary can be fenced while the proxies still trust it. */

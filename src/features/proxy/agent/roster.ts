@@ -1,6 +1,8 @@
 /**
  * The poolers that poll this agent. One on an application's host goes with that host, and is forgotten when it falls silent.
  * One that serves other hosts is missed, because its clients still count on its address.
+ *
+ * Each key has a list of its own, so the holder of one key can neither crowd out nor speak for the poolers of another.
  */
 
 import type { NodeContext } from "../../../agent/context.js";
@@ -10,21 +12,30 @@ import type { ProxyView } from "../../../control/view/node-view.js";
 import { poolerKeyId } from "../state/keys.js";
 import type { KnownProxy } from "../state/lockouts.js";
 import { routeExpiryMs } from "../state/route.js";
-import type { PoolerPoll } from "./commands.js";
+import type { PoolerPoll } from "./report.js";
 
 /** A shorter absence may be a restart. */
 const absenceMs = 5000;
 /** After this long, a proxy whose key others still use is taken to have been retired. */
 const retiredMs = 3_600_000;
+/** No more can poll one node at a time, because that is the limit on its HTTP connections. */
+export const maxPoolersPerKey = 256;
 
 export interface RosterEntry {
+  /** See `poolerId`. */
+  readonly id: string;
   readonly name: string;
-  readonly report: PoolerPoll;
+  readonly report: Omit<PoolerPoll, "checked" | "revision" | "sayUnchanged">;
   /** Identifies a drain by its progress object. */
   readonly drainedFor: SwitchoverProgress | null;
   heardAtMs: number;
   /** Set while the controller says that PgBouncer is down. */
   readonly downSinceMs: number | null;
+}
+
+/** Identifies a pooler. Each chooses its own name, so the name alone would not do. */
+export function poolerId({ digest, name }: Pick<PoolerPoll, "digest" | "name">): string {
+  return `${name} ${digest}`;
 }
 
 export class Roster {
@@ -39,15 +50,26 @@ export class Roster {
     return this.#entries.size;
   }
 
-  heard(name: string, poll: PoolerPoll, drainedFor: SwitchoverProgress | null): RosterEntry {
+  /** A pooler beyond its key's limit is not listed. It still gets its route, but no switchover waits for it. */
+  heard(poll: PoolerPoll, drainedFor: SwitchoverProgress | null): RosterEntry {
     const heardAtMs = this.#context.clock.now();
-    const before = this.#entries.get(name);
+    const id = poolerId(poll);
+    const before = this.#entries.get(id);
+    const { checked: _checked, revision: _revision, sayUnchanged: _sayUnchanged, ...lasting } = poll;
     // A controller that has just started does not know its addresses yet.
-    const report = { ...poll, addresses: poll.addresses ?? before?.report.addresses };
+    const report = { ...lasting, addresses: poll.addresses ?? before?.report.addresses };
     const downSinceMs = poll.state === "down" ? (before?.downSinceMs ?? heardAtMs) : null;
-    const entry = { name, report, drainedFor, heardAtMs, downSinceMs };
-    this.#entries.set(name, entry);
+    const entry = { id, name: String(poll.name), report, drainedFor, heardAtMs, downSinceMs };
+    if (before !== undefined || this.#makeRoom(poll.digest)) this.#entries.set(id, entry);
     return entry;
+  }
+
+  /** If the key is at its limit, forgets its pooler that has been silent the longest. Returns false if none is silent. */
+  #makeRoom(digest: PoolerPoll["digest"]): boolean {
+    const siblings = [...this.#entries.values()].filter(({ report }) => report.digest === digest);
+    if (siblings.length < maxPoolersPerKey) return true;
+    const oldest = siblings.reduce((a, b) => (b.heardAtMs < a.heardAtMs ? b : a));
+    return this.#isSilent(oldest) && this.#entries.delete(oldest.id);
   }
 
   connected(): RosterEntry[] {
@@ -103,13 +125,15 @@ export class Roster {
     const connected = all.filter((entry) => this.#isConnected(entry));
     for (const entry of all) {
       const isGone = this.#isSilent(entry) && !this.#isMissed(entry, connected);
-      if (isGone || !keys.has(entry.report.digest)) this.#entries.delete(entry.name);
+      if (isGone || !keys.has(entry.report.digest)) this.#entries.delete(entry.id);
     }
-    return [...this.#entries.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+    return [...this.#entries.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   }
 
-  #isMissed({ report, heardAtMs }: RosterEntry, connected: readonly RosterEntry[]): boolean {
+  #isMissed({ name, report, heardAtMs }: RosterEntry, connected: readonly RosterEntry[]): boolean {
     if (report.addresses?.isLocal !== false) return false;
+    // The pooler has been given another key.
+    if (connected.some((other) => other.name === name)) return false;
     const siblings = connected.filter((other) => other.report.digest === report.digest);
     if (siblings.length === 0) return true;
     // Containers with one key stand in for each other.
@@ -127,7 +151,7 @@ export class Roster {
 }
 
 /** A proxy is named after its host, so a renamed host is recognized by its port and its address. */
-function isSamePlace(a: PoolerPoll, b: PoolerPoll): boolean {
+function isSamePlace(a: RosterEntry["report"], b: RosterEntry["report"]): boolean {
   const sources = Object.values(b.access?.sources ?? {});
   const hasSameSource = Object.values(a.access?.sources ?? {}).some((source) => sources.includes(source));
   return hasSameSource && a.addresses?.pooledPort === b.addresses?.pooledPort;

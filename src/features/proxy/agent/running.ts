@@ -7,6 +7,7 @@ import { LookupGrants } from "./grants.js";
 import { Lockouts } from "./lockouts.js";
 import { OwnNode } from "./own-node.js";
 import { Poolers } from "./poolers.js";
+import type { TrustOffer } from "./trust-offer.js";
 
 const commands = { pooler, admitPooler, configurePooler, revokePooler, hasPoolerLookup, poolerLookups };
 type OwnCommands = typeof commands;
@@ -21,7 +22,7 @@ declare module "../../../agent/features.js" {
   }
 }
 
-export const code: FeatureCode<NodeWithServer & { readonly poolers: Poolers }> = {
+export const code: FeatureCode<NodeWithServer & { readonly poolers: Poolers; readonly offer: TrustOffer }> = {
   commands,
   async start(member) {
     const poolerRoles = await member.access.poolerRoles?.();
@@ -37,7 +38,7 @@ export const code: FeatureCode<NodeWithServer & { readonly poolers: Poolers }> =
     const predict = member.access.predictLockouts;
     const lockouts = sources && predict && new Lockouts({ clock, sources, predict, isServerUp, proxies });
     return {
-      node: { server, poolers },
+      node: { server, poolers, offer: poolers.offer },
       drain: poolers,
       wakeClients: () => poolers.wake(),
       poll: () => poolers.notify(),
@@ -59,7 +60,12 @@ export const code: FeatureCode<NodeWithServer & { readonly poolers: Poolers }> =
       view() {
         const connected = poolers.connected();
         const proxies = poolers.roster.proxies();
-        return { ...(connected.length > 0 && { poolers: connected }), ...(proxies.length > 0 && { proxies }) };
+        const plainPoolers = poolers.roster.connected().flatMap(({ name, report }) => (report.isPlain ? name : []));
+        return {
+          ...(connected.length > 0 && { poolers: connected }),
+          ...(plainPoolers.length > 0 && { plainPoolers }),
+          ...(proxies.length > 0 && { proxies }),
+        };
       },
     };
   },

@@ -12,6 +12,7 @@ import { haproxyPaths, listeners } from "./directory/haproxy-files.js";
 import { installedDirectories, usualDirectories } from "./directory/installed.js";
 import { pendingChangesFile } from "./directory/pending-changes.js";
 import { proxySettingsFile, readProxySettings } from "./directory/settings.js";
+import { publicCaFile, publicDirectory } from "./directory/trust-files.js";
 import { removeProxyServices } from "./processes/services.js";
 
 export interface InstalledPooler {
@@ -60,6 +61,7 @@ export function deleteProxyFiles(directory: string): void {
   if (!existsSync(directory)) return;
   const { local, ...ofPooler } = poolerPaths(directory);
   const { clients, ...ofHaproxy } = haproxyPaths(directory);
+  deleteOwnFiles(publicDirectory(directory), [publicCaFile(directory)]);
   const files = [...Object.values(ofPooler), ...Object.values(ofHaproxy), ...listeners.map(clients)];
   deleteOwnFiles(directory, [
     ...files.flatMap((file) => [file, `${file}.new`]),

@@ -16,6 +16,7 @@ import { poolerKeyId } from "../state/keys.js";
 import { proxyDirectory } from "./directory/default.js";
 import type { ContainerOptions } from "./setup/container.js";
 import type { GenerateOptions } from "./setup/generate.js";
+import { plainProxiesNote } from "./setup/plain-channel.js";
 import type { ProxySetupFlags } from "./setup/setup.js";
 import type { TokenOptions } from "./setup/token.js";
 
@@ -61,11 +62,16 @@ export const cli: CliPart = {
   checkWithoutNode: async () => (await import("./setup/doctor.js")).checkProxyHosts(),
   leaving: async () => (await import("./leaving.js")).leaving,
   list: listProxies,
+  doctor: plainProxiesNote,
   describeForceQuorum: describePoolerKeys,
 };
 
 function addProxyCommands(program: Command, terminal: Terminal): void {
   const proxy = program.command("proxy").description("give applications a primary, a pooled and a read address");
+  proxy.addHelpText(
+    "after",
+    '\nWhen a proxy\'s host is gone, revoke its key with "pg_replica pgbouncer revoke ID". Without an ID, that command names the keys and the proxies that use them.',
+  );
   const roles = "roles that may use the pooled address (default: all without special privileges)";
   const setup = withProxyOptions(withTarget(proxy.command("setup")), roles)
     .description("start HAProxy and PgBouncer on this machine, and print the URL; a repeated run keeps earlier options")
@@ -146,9 +152,11 @@ function addPgbouncerCommands(program: Command, terminal: Terminal): void {
       (await import("./setup/cloned-machine.js")).waitOnClonedMachine(directory, terminal),
     );
   withTarget(
-    pgbouncer.command("revoke <id>").description("revoke a pooler key, and end the access of its poolers"),
-  ).action(async (id: string, flags: TargetOptions) =>
-    terminal.print(await (await agentOf(flags)).call("revokePooler", { id })),
+    pgbouncer
+      .command("revoke [id]")
+      .description("revoke a pooler key, and end the access of its poolers; without an ID, name the keys"),
+  ).action(async (id: string | undefined, flags: TargetOptions) =>
+    terminal.print(await (await agentOf(flags)).call("revokePooler", { id: id ?? "" })),
   );
   pgbouncer.addHelpText("after", '\nFor the options, run "pg_replica pgbouncer generate --help".');
 }
@@ -157,7 +165,10 @@ function withCertificateOptions(command: Command): Command {
   return command
     .option("--cert <file>", "certificate that PgBouncer shows to clients (default: self-signed)")
     .option("--key <file>", "private key for --cert")
-    .option("--server-ca <file>", "require TLS to PostgreSQL, and verify the servers with this CA certificate")
+    .option(
+      "--server-ca <file>",
+      "require TLS to PostgreSQL, and verify the servers with this CA certificate instead of the cluster's",
+    )
     .option("--cacert <file>", "CA certificate of the nodes' HTTPS endpoints");
 }
 

@@ -27,5 +27,6 @@ export async function answerPooler(
   const key = request.headers.get("authorization")?.replace(/^Bearer +/i, "") ?? "";
   const report = await readBody(request, reportSchema, maxReportBytes);
   const sayUnchanged = report.canWait ? request.sendProcessing : undefined;
-  return json(200, await command("pooler", { ...report, digest: poolerKeyDigest(key), sayUnchanged }));
+  const ofRequest = { digest: poolerKeyDigest(key), isPlain: !request.isEncrypted, sayUnchanged };
+  return json(200, await command("pooler", { ...report, ...ofRequest }));
 }

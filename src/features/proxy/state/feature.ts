@@ -21,6 +21,8 @@ declare module "../../../control/view/node-view.js" {
   interface NodeView {
     /** The poolers connected to this node; absent if there are none. */
     readonly poolers?: readonly string[];
+    /** Those of them that poll without TLS; absent if there are none. */
+    readonly plainPoolers?: readonly string[];
     /** The number of registered pooler keys; absent if there are none. */
     readonly poolerKeyCount?: number;
   }

@@ -12,6 +12,7 @@ import { compareTokens, type Token, tokensEqual } from "../../../control/values/
 import type { ProxyAddresses } from "../../../control/view/node-view.js";
 import type { Millis } from "../../../raft/types.js";
 import type { StandbyClients } from "./keeping-up.js";
+import type { ClusterTrust } from "./trust.js";
 
 /** Within this time an agent answers a pooler's request, or says that nothing has changed. */
 export const routePollMs = 1500;
@@ -54,8 +55,12 @@ export interface Route {
   readonly primary: ServerAddress | null;
   /** The base URLs of the members' HTTP endpoints. */
   readonly agents: readonly string[];
-  /** The certificates of the cluster's own CAs, as PEM text. Only a primary that uses HTTPS sends them. */
+  /** The certificates of the cluster's own CAs, as PEM text. Only a primary that uses HTTPS sends them, for poolers without `trust`. */
   readonly authorities?: string | undefined;
+  /** Absent if the members do not use TLS, and before 0.9.0. */
+  readonly trust?: ClusterTrust | undefined;
+  /** Set while some member cannot be polled with `trust`. */
+  readonly hasOldMembers?: boolean | undefined;
   /** Set while the primary waits for this pooler's `CheckAnswer`. */
   readonly check?: CheckRequest | undefined;
   /** All data nodes. Absent before 0.6.0. */
@@ -122,6 +127,10 @@ export interface PoolerProblem {
   readonly problem: string;
   readonly fix: string;
 }
+
+/** The limits of a `CheckAnswer`, which must fit into a poll. */
+export const maxProblems = 8;
+export const maxProblemLength = 600;
 
 export interface CheckAnswer {
   readonly id: number;

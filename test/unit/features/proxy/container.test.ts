@@ -8,8 +8,7 @@ test("pooler containers share their credentials only if they have the same join 
   assert.equal(new Set(all.flatMap(({ key, password }) => [key, password])).size, 6);
 });
 
-test("a pooler container requires TLS, keeps the verification of --server-ca, and refuses a malformed --set", () => {
-  assert.match(localIni({ set: ["default_pool_size=3"] }), /sslmode = require\ndefault_pool_size=3\n$/);
-  assert.doesNotMatch(localIni({ serverCa: "/ca.crt" }), /sslmode/);
+test("a pooler container puts each --set into local.ini, and refuses a malformed --set", () => {
+  assert.match(localIni({ set: ["default_pool_size=3"] }), /\ndefault_pool_size=3\n$/);
   for (const line of ["size", "a=1\n[databases]"]) assert.throws(() => localIni({ set: [line] }), /invalid --set/);
 });

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { rootCertificates } from "node:tls";
 import { Checker } from "../../../../src/features/proxy/cli/controller/checker.js";
-import { withAuthorities } from "../../../../src/features/proxy/cli/controller/follow.js";
+import { withAuthorities } from "../../../../src/features/proxy/cli/controller/saved-settings.js";
 import { PasswordChanges } from "../../../../src/features/proxy/cli/pgbouncer/passwords.js";
 import { createAuthority, generateKey } from "../../../../src/transport/pki.js";
 

@@ -618,3 +618,84 @@ test("the poolers that a change wakes together are answered in turns, between wh
   );
   assert(events.indexOf("timer") !== -1 && events.indexOf("timer") < events.lastIndexOf("hold"), events.join());
 });
+
+test("a key's surplus poolers get their route but are not listed, and take no room from another key", async () => {
+  const { cluster, clock, poolers } = agent();
+  cluster.apply({ type: "poolerKey", digest: "other", valid: true });
+  const addresses = { host: "h", isLocal: false, pooledPort: 6432, poolMode: "transaction" };
+  const poll = (digest: string, name: string) => poolers.poll({ digest, name, state: "serving", addresses });
+  const names = Array.from({ length: 600 }, (_, at) => `web${at}`);
+  const routes = await clock.finish(Promise.all([...names.map((name) => poll("key", name)), poll("other", "app")]));
+  assert.deepEqual(new Set(routes.map(({ primary }) => primary?.name)), new Set(["a"]));
+  assert.deepEqual([poolers.byKey().key?.length, poolers.byKey().other], [256, ["app"]]);
+  assert.match(poolers.findings.at(-1)?.fix ?? "", /key has 256; .* "pg_replica pgbouncer revoke key"/);
+
+  await clock.advance(routeExpiryMs);
+  await clock.finish(poll("key", "new"));
+  assert.deepEqual(poolers.byKey().key, ["new"]);
+  assert(poolers.roster.proxies().some(({ name }) => name === "app"));
+  assert.equal(poolers.roster.size, 256 + 1);
+});
+
+test("a pooler cannot report a drain, an address or a check for its namesake with another key", async () => {
+  const { cluster, clock, poolers, ask, beginDrain } = agent();
+  cluster.apply({ type: "poolerKey", digest: "other", valid: true });
+  const at = (host: string) => ({ host, isLocal: false, pooledPort: 6432, poolMode: "transaction" });
+  await ask({ canCheck: true, addresses: at("real") });
+  await ask({ digest: "other", addresses: at("false") });
+  assert.deepEqual(
+    poolers.roster.proxies().map(({ host }) => host),
+    ["real", "false"],
+  );
+  const checked = poolers.check();
+  await clock.advance(0);
+  const id = (await ask({ canCheck: true })).check?.id ?? assert.fail();
+  await ask({ digest: "other", checked: { id, problems: [] } });
+  await ask({ canCheck: true, checked: { id, problems: [{ level: "error", problem: "fails", fix: "" }] } });
+  await clock.finish(checked);
+  assert(poolers.findings.some(({ problem }) => problem === "pooler p fails"));
+
+  beginDrain();
+  const { revision } = await ask();
+  void poolers.poll({ digest: "other", name: "p", state: "drained", revision });
+  assert.deepEqual(poolers.undrained(), ["p"]);
+});
+
+test("poolers contribute a limited number of findings, of which those that refuse a switchover come first", async () => {
+  const { clock, poolers, ask } = agent();
+  for (const name of "pqr") await ask({ name, canCheck: true });
+  const checked = poolers.check();
+  await clock.advance(0);
+  for (const name of "pqr") {
+    const id = (await ask({ name, canCheck: true })).check?.id ?? assert.fail();
+    const successor = name === "r" ? "*" : undefined;
+    const problems = [..."stuvwx"].map(
+      (text) => ({ level: "error", successor, problem: name + text, fix: "" }) as const,
+    );
+    await ask({ name, canCheck: true, checked: { id, problems } });
+  }
+  await clock.finish(checked);
+  assert.equal(poolers.findings.map(({ subject }) => subject).join(""), "pprrrrrr");
+});
+
+test("the route offers the peers' CA, and says whether it covers the servers and whether a member is too old", async () => {
+  assert.equal((await agent().ask()).trust, undefined);
+  let ca = "first";
+  const config = () => configOf({ tlsCaFile: "/ca.crt" });
+  const { cluster, ask, hearPrimary } = agent(2, { config, network: { peerCa: () => ca } });
+  const first = await ask();
+  assert.deepEqual([first.trust, first.hasOldMembers], [{ ca, members: [..."abc"], coversServers: false }, undefined]);
+  ca = "second";
+  assert.notEqual((await ask()).revision, first.revision);
+  hearPrimary({ agentVersion: "0.8.0" });
+  assert.equal((await ask()).hasOldMembers, true);
+  const coversWith = (...dsns: string[]) => {
+    const members = cluster.state.members.map((member, at) => ({ ...member, dsn: dsns[at % dsns.length] ?? "" }));
+    const state = () => ({ ...cluster.state, members });
+    return agent(2, { config, state, network: { peerCa: () => ca } }).poolers.offer.trust?.coversServers;
+  };
+  const verifying = "sslmode=verify-full sslrootcert=/ca.crt";
+  assert.equal(coversWith(verifying), true);
+  assert.equal(coversWith(verifying, "sslmode=verify-full sslrootcert=/company.crt"), false);
+  assert.equal(coversWith(verifying, "sslmode=prefer sslrootcert=/ca.crt"), false);
+});

@@ -28,3 +28,15 @@ test("the URL does not require TLS of a cluster that may lack it", () => {
 test("with a token from 0.6.0, which says nothing about TLS, proxy setup names the command that prints the URL", () => {
   assert.match(describe({ bind: "127.0.0.1", login: undefined }), /uri --address primary --proxy 127.0.0.1:5000"/);
 });
+
+test("with the cluster's CA on the host, a second URL verifies as much as the nodes' certificates allow", () => {
+  const parameters = (changes: Partial<ProxySettings>, coversLoopback: boolean) => {
+    const settings = { ...defaultProxySettings, hasToken: true, login, bind: "127.0.0.1", ...changes };
+    const text = describeConnecting(settings, { caFile: "/p/ca.crt", coversLoopback });
+    assert(text.includes("?sslmode=require\n"), text);
+    return /\?(\S+)$/.exec(text)?.[1];
+  };
+  assert.equal(parameters({}, true), "sslmode=verify-full&sslrootcert=%2Fp%2Fca.crt");
+  assert.match(parameters({}, false) ?? "", /^sslmode=verify-ca&/);
+  assert.match(parameters({ containers: ["10.88.0.0/16"] }, true) ?? "", /^sslmode=verify-ca&/);
+});

@@ -9,6 +9,8 @@ import {
   type CheckAnswer,
   type CheckRequest,
   type Login,
+  maxProblemLength,
+  maxProblems,
   type PoolerProblem,
   type ServerAddress,
 } from "../../state/route.js";
@@ -33,10 +35,8 @@ interface Trial {
   readonly lookups: readonly UsedLogin[];
 }
 
-/** The answer is due within a few seconds, and must fit into a poll. */
+/** The answer is due within a few seconds. */
 const maxPools = 8;
-const maxProblems = 8;
-const maxTextLength = 600;
 /** One at a time, the logins to a distant node would take too long. Each uses one of its connection slots. */
 const knocksAtOnce = 4;
 
@@ -67,7 +67,7 @@ export class Checker {
       .flat()
       .sort((a, b) => Number(b.successor !== undefined) - Number(a.successor !== undefined))
       .slice(0, maxProblems)
-      .map((one) => ({ ...one, problem: one.problem.slice(0, maxTextLength) }));
+      .map((one) => ({ ...one, problem: one.problem.slice(0, maxProblemLength) }));
     return { ...ofServers, id: request.id, problems };
   }
 
@@ -127,7 +127,7 @@ export class Checker {
       return {
         ...(hasNoUsableSuccessor ? { level: "error", successor: anySuccessor } : { level: "warning" }),
         problem: `cannot make a new connection to the HTTP port of ${names.length === 1 ? "node" : "nodes"} ${names.join(", ")}: ${why}`,
-        fix: 'Open that port to the pooler\'s host. If the certificates have another CA now, run "pg_replica pgbouncer" again with --cacert.',
+        fix: "Open that port to the pooler's host, and finish any upgrade of the nodes. If their certificates have another CA now, set the pooler up again, with a new token if it has one.",
       };
     });
   }
@@ -307,7 +307,8 @@ function refused({ name }: ServerAddress, user: string, error: LoginError, isPri
     ...(isPrimary ? {} : { successor: name }),
     problem: `cannot make a new login to node ${quoted(name)}: ${error.message}`,
     fix:
-      fixes[error.reason] ?? "Copy the servers' CA certificate to the pooler's server-ca.crt, and reload the pooler.",
+      fixes[error.reason] ??
+      "Check that node's certificate. If the pooler has a server-ca.crt, copy the servers' CA certificate there, and reload the pooler.",
   };
 }
 

@@ -4,9 +4,8 @@ import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { CliError, describeError } from "../../../../cli/errors.js";
 import type { Terminal } from "../../../../cli/output/terminal.js";
-import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
+import { readFileIfThere } from "../../../../storage/durable-file.js";
 import { Queue } from "../../../../storage/queue.js";
-import { isOwnAuthority, parseCertificates } from "../../../../transport/pki.js";
 import {
   type CheckAnswer,
   type CheckRequest,
@@ -16,6 +15,7 @@ import {
   RouteTable,
   type ServerAddress,
 } from "../../state/route.js";
+import { type ClusterTrust, isSameTrust } from "../../state/trust.js";
 import {
   type ControllerSettings,
   copiesSecrets,
@@ -25,6 +25,7 @@ import {
   readControllerSettings,
   readIni,
 } from "../directory/files.js";
+import { writePoolerTrust, writePublicCa } from "../directory/trust-files.js";
 import { NodeAddresses } from "../nodes/addresses.js";
 import { agentOnThisMachine } from "../nodes/machine-node.js";
 import { agentHost, findRoute, pollRoute, RevokedKeyError, routePoller } from "../nodes/route-client.js";
@@ -33,9 +34,11 @@ import { ReplacedPrograms } from "../processes/replaced.js";
 import { Checker } from "./checker.js";
 import { ProxyController } from "./proxy.js";
 import { announceReadiness } from "./readiness.js";
+import { SavedSettings } from "./saved-settings.js";
 
 const retryMs = 250;
 const rediscoverMs = 2000;
+const tlsRetryMs = 10_000;
 const probeMs = 1000;
 const drainPollMs = 5;
 /** A pooler that is still draining reports this often. */
@@ -59,7 +62,6 @@ export function runFollow(directory: string, terminal: Terminal): Promise<never>
 
 class Controller {
   readonly #directory: string;
-  readonly #file: string;
   readonly #log: (text: string) => void;
   readonly #nodes: NodeAddresses;
   readonly #pooler: Pooler;
@@ -71,9 +73,7 @@ class Controller {
   readonly #polled = new Set<string>();
   /** The last problem logged for each subject. */
   readonly #problems = new Map<string, string>();
-  #settings: ControllerSettings;
-  /** The file's contents when it was last read or written. */
-  #saved: ControllerSettings;
+  readonly #saved: SavedSettings;
   #check: { readonly id: number; readonly answer: Promise<CheckAnswer> } | null = null;
   /** Set until the primary accepts this key or its successor. */
   #revokedKey: string | null = null;
@@ -83,8 +83,7 @@ class Controller {
 
   constructor(directory: string, settings: ControllerSettings, log: (text: string) => void) {
     this.#directory = directory;
-    this.#file = poolerPaths(directory).controller;
-    this.#settings = settings;
+    this.#saved = new SavedSettings(directory, settings, log);
     this.#log = log;
     const { addresses } = poolerPaths(directory);
     this.#nodes = new NodeAddresses(addresses, (error) => this.#logOnce(`could not update "${addresses}"`, error));
@@ -101,12 +100,15 @@ class Controller {
       log,
     });
     this.#programs = new ReplacedPrograms(directory, settings.port);
-    this.#saved = settings;
     const usesLookup = !copiesSecrets(readFileIfThere(poolerPaths(directory).config) ?? "");
     const traits = { usesLookup, canCheck: true, isReplaceable: isContainer };
     this.#report = { name: poolerName(settings.port), revision: "", state: "serving", ...traits };
     const trial = { ...this.#report, isTrial: true };
     this.#checker = new Checker(directory, settings.port, (agent) => pollRoute(agent, this.#settings, trial));
+  }
+
+  get #settings(): ControllerSettings {
+    return this.#saved.current;
   }
 
   async run(): Promise<never> {
@@ -115,6 +117,7 @@ class Controller {
     }
     this.#trackMembers();
     void this.#askOwnNode();
+    void this.#changeToTls();
     void this.#probePrimary();
     void announceReadiness(this.#directory, () => this.#hasReachedPooler, this.#log);
     for (await sleep(startupMs); ; await sleep(retryMs)) {
@@ -131,11 +134,7 @@ class Controller {
   }
 
   #trackMembers(): void {
-    try {
-      this.#updateSettings(this.#routes.best(performance.now()));
-    } catch (error) {
-      this.#logOnce(`could not update "${this.#file}"`, error);
-    }
+    this.#updateSettings(this.#routes.best(performance.now()));
     try {
       this.#verifiesNames = iniSetting(readIni(this.#directory), "server_tls_sslmode") === "verify-full";
       this.#proxy.readFiles();
@@ -180,22 +179,41 @@ class Controller {
     return this.#verifiesNames ? server : { ...server, host: this.#nodes.ipOf(server.host) };
   }
 
-  /** Saves the members and the CA, so that the controller still finds a cluster in which they have all been replaced. */
-  #updateSettings(route: Route | undefined): void {
-    // The directory may have been generated again, with another --cacert or with the nodes' new addresses.
-    const saved = readControllerSettings(this.#directory) ?? this.#saved;
-    // A new key may be another cluster's. This process must not write the former one back.
-    if (saved.key !== this.#settings.key) return;
-    if (saved.ca !== this.#saved.ca) this.#settings = { ...this.#settings, ca: saved.ca };
-    if (saved.agents.join() !== this.#saved.agents.join()) this.#settings = { ...this.#settings, agents: saved.agents };
-    this.#saved = saved;
-    if (route?.status !== "open") return;
-    const ca = withAuthorities(this.#settings.ca, route.authorities);
-    if (ca === this.#settings.ca && route.agents.join() === this.#settings.agents.join()) return;
-    if (ca !== this.#settings.ca) this.#log("updated the cluster's CA certificates");
-    this.#settings = { ...this.#settings, agents: [...route.agents], ca };
-    replaceFileDurably(this.#file, JSON.stringify(this.#settings));
-    this.#saved = this.#settings;
+  #updateSettings(route: Route | undefined, firstTrust?: ClusterTrust): void {
+    let isOwnDirectory = true;
+    try {
+      isOwnDirectory = this.#saved.update(route, firstTrust);
+    } catch (error) {
+      this.#logOnce(`could not update "${poolerPaths(this.#directory).controller}"`, error);
+    }
+    if (!isOwnDirectory) return;
+    try {
+      if (writePoolerTrust(this.#directory, this.#settings.trust)) this.#pooler.requestReload();
+      writePublicCa(this.#directory, this.#settings.trust);
+    } catch (error) {
+      this.#logOnce("could not save the cluster's CA certificates", error);
+    }
+  }
+
+  /**
+   * A proxy of an earlier release, or with such a release's token, has no way to verify the first CA that it is offered. It changes
+   * over once that costs it no agent, because an intermediary may let only plain HTTP through.
+   */
+  async #changeToTls(): Promise<void> {
+    while (this.#settings.trust === undefined) {
+      await sleep(rediscoverMs);
+      const route = this.#routes.best(performance.now());
+      if (route?.trust === undefined || route.hasOldMembers || route.status !== "open") continue;
+      const { trust } = route;
+      const answering = this.#settings.agents.filter((agent) => !this.#problems.has(pollSubject(agent)));
+      try {
+        const trials = answering.map((agent) => findRoute({ ...this.#settings, trust, agents: [agent] }));
+        if ((await Promise.all(trials)).length > 0) this.#updateSettings(route, trust);
+      } catch (error) {
+        this.#logOnce("could not change to TLS", error);
+        await sleep(tlsRetryMs);
+      }
+    }
   }
 
   async #poll(agent: string): Promise<void> {
@@ -214,6 +232,9 @@ class Controller {
         if (route.fromHolder) this.#revokedKey = null;
         this.#problems.delete(subject);
         this.#hear(agent, route);
+        // PgBouncer needs a new CA before it connects to the servers again.
+        if (this.#settings.trust !== undefined && !isSameTrust(route.trust, this.#settings.trust))
+          this.#updateSettings(this.#routes.best(performance.now()));
         repeat = () => this.#hear(agent, { ...route, node: route.node && { ...route.node, rules: undefined } });
         const state = await (route.status === "drain" ? this.#drain() : this.#converge());
         const checked = route.check && (await this.#answer(route.check));
@@ -261,7 +282,7 @@ class Controller {
     if (2 * agents.filter((agent) => this.#problems.has(pollSubject(agent))).length < agents.length) return;
     this.#revokedKey = key;
     // The directory may have been generated again, with a new key. The sessions of the old key end in any case.
-    this.#settings = readControllerSettings(this.#directory) ?? this.#settings;
+    this.#saved.reread();
     void this.#converge();
   }
 
@@ -307,17 +328,4 @@ class Controller {
 
 function pollSubject(agent: string): string {
   return `could not poll ${agent}`;
-}
-
-/**
- * Replaces the CAs that pg_replica created with the `received` ones, and keeps all others. A controller that has none of the
- * received CAs trusts the endpoints for another reason, and is left as it is.
- */
-export function withAuthorities(trusted: string | undefined, received: string | undefined): string | undefined {
-  if (trusted === undefined || received === undefined || trusted === received) return trusted;
-  const before = parseCertificates(trusted);
-  const own = before.filter(isOwnAuthority).map(String);
-  const current = parseCertificates(received).map(String);
-  if (!current.some((pem) => own.includes(pem))) return trusted;
-  return [...before.filter((certificate) => !isOwnAuthority(certificate)), ...current].join("");
 }

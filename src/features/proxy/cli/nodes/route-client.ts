@@ -9,7 +9,9 @@ import { bracketed } from "../../../../control/api/view.js";
 import { errorCode } from "../../../../transport/errors.js";
 import { lookup } from "../../../../transport/lookup.js";
 import { type PoolerReport, type Route, routeExpiryMs } from "../../state/route.js";
-import { type ControllerSettings, parseJson } from "../directory/files.js";
+import type { ClusterTrust } from "../../state/trust.js";
+import { type ControllerSettings, parseJson, trustSchema } from "../directory/files.js";
+import { MemberAgent, NotMemberError } from "./member-connection.js";
 
 const addressSchema = v.object({ name: v.string(), host: v.string(), port: v.number() });
 const serverSchema = v.nullable(addressSchema);
@@ -36,6 +38,8 @@ const routeSchema = v.object({
   primary: serverSchema,
   agents: v.pipe(v.array(v.pipe(v.string(), v.url())), v.nonEmpty()),
   authorities: v.optional(v.string()),
+  trust: v.optional(trustSchema),
+  hasOldMembers: v.optional(v.boolean()),
   check: v.optional(
     v.object({
       id: v.number(),
@@ -72,7 +76,10 @@ export class NoRouteError extends Error {
   constructor(agents: readonly string[], errors: readonly unknown[]) {
     super(agents.map((agent, at) => `could not poll ${agent}: ${describeError(errors[at])}`).join("\n"));
     this.isRefused = errors.some(
-      (error) => error instanceof UnknownKeyError || /CERT|SIGNATURE|TLS|SSL|EPROTO/.test(errorCode(error)),
+      (error) =>
+        error instanceof UnknownKeyError ||
+        error instanceof NotMemberError ||
+        /CERT|SIGNATURE|TLS|SSL|EPROTO/.test(errorCode(error)),
     );
   }
 }
@@ -83,21 +90,17 @@ export class NoRouteError extends Error {
  */
 export async function pollRoute(
   agent: string,
-  { key, ca }: ControllerSettings,
+  settings: ControllerSettings,
   report: PoolerReport,
   onUnchanged?: () => void,
 ): Promise<Route> {
   const silence = new AbortController();
   const { signal } = silence;
   const timer = setTimeout(() => silence.abort(), routeExpiryMs).unref();
-  const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
+  const headers = { authorization: `Bearer ${settings.key}`, "content-type": "application/json" };
   const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
-    (agent.startsWith("https:") ? https : http)
-      .request(
-        `${agent}/pooler`,
-        { method: "POST", headers, ca, signal, lookup, ...(report.isTrial && { agent: false }) },
-        resolve,
-      )
+    openRequest(agent, settings, report.isTrial === true, { method: "POST", headers, signal })
+      .on("response", resolve)
       .on("error", (error) => reject(signal.aborted ? new SilenceError("the agent does not answer") : error))
       .on("information", () => {
         timer.refresh();
@@ -114,6 +117,25 @@ export async function pollRoute(
     );
   if (response.statusCode === 401) throw new UnknownKeyError("the pooler key is not registered on this node");
   throw new Error(`unexpected answer with HTTP status ${response.statusCode}`);
+}
+
+/** A change of the trust leaves the connections behind that were verified with the former one. */
+const memberAgents = new WeakMap<ClusterTrust, MemberAgent>();
+
+function openRequest(
+  agent: string,
+  { trust, ca }: ControllerSettings,
+  isTrial: boolean,
+  options: http.RequestOptions,
+): http.ClientRequest {
+  if (trust === undefined) {
+    const protocol = agent.startsWith("https:") ? https : http;
+    return protocol.request(`${agent}/pooler`, { ...options, ca, lookup, ...(isTrial && { agent: false }) });
+  }
+  const create = () => new MemberAgent(trust, { keepAlive: !isTrial, timeoutMs: routeExpiryMs });
+  if (!isTrial && !memberAgents.has(trust)) memberAgents.set(trust, create());
+  const target = { host: agentHost(agent), port: agentPort(agent), path: "/pooler" };
+  return http.request({ ...options, ...target, agent: isTrial ? create() : memberAgents.get(trust) });
 }
 
 /**
@@ -142,7 +164,7 @@ export function routePoller(agent: string) {
 /** @param moveOptions for a host that has lost its own address too */
 export function noAnswerHint(moveOptions: string | null = null): string {
   const command = `pg_replica proxy setup --node-address HOST${moveOptions === null ? "" : ` ${moveOptions}`}`;
-  return `If the nodes have new addresses, run "${command}" with that of any node. Otherwise check this host's network, and open their HTTP ports to it. If the key was revoked, get another with "pg_replica proxy token".`;
+  return `If the nodes have new addresses, run "${command}" with that of any node. Otherwise check this host's network, and open their HTTP ports to it. If the key was revoked, or the cluster has another CA, get another token with "pg_replica proxy token".`;
 }
 
 /** @throws NoRouteError with every agent's reason if none accepts the key */
@@ -157,11 +179,13 @@ export function agentHost(agent: string): string {
   return new URL(agent).hostname.replace(/^\[|\]$/g, "");
 }
 
+function agentPort(agent: string): number {
+  const { port, protocol } = new URL(agent);
+  return Number(port) || (protocol === "https:" ? 443 : 80);
+}
+
 /** The URLs that one of `agents` would have at another host. Without `port`, each keeps its own. */
 export function movedAgents(agents: readonly string[], host: string, port?: number): string[] {
-  const moved = agents.map((agent) => {
-    const url = new URL(agent);
-    return `${url.protocol}//${bracketed(host)}:${port ?? (url.port || (url.protocol === "https:" ? 443 : 80))}`;
-  });
+  const moved = agents.map((agent) => `${new URL(agent).protocol}//${bracketed(host)}:${port ?? agentPort(agent)}`);
   return [...new Set(moved)];
 }

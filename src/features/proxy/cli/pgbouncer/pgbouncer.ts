@@ -41,6 +41,8 @@ export class Pooler {
   #mayRememberFence = false;
   /** True until PgBouncer has read its changed files, and has forgotten the server's parameters. */
   #mustReload = false;
+  /** Is separate from `#mustReload`, because it can be set in the middle of a reload. */
+  #isReloadRequested = false;
   /** Null at first, because the rules may have changed while no controller was running. */
   #revocations: number | null = null;
   /** Null while an agent tells the state of the target. */
@@ -63,6 +65,11 @@ export class Pooler {
   /** As last seen while serving. */
   get pools(): readonly Pool[] {
     return this.#waitingClients.pools;
+  }
+
+  /** Makes the next `converge` have PgBouncer read its files again. */
+  requestReload(): void {
+    this.#isReloadRequested = true;
   }
 
   /**
@@ -107,7 +114,8 @@ export class Pooler {
       this.#revocations = goal.revocations;
       this.#mustReload = true;
     }
-    if (this.#renewals.poll()) this.#mustReload = true;
+    if (this.#renewals.poll() || this.#isReloadRequested) this.#mustReload = true;
+    this.#isReloadRequested = false;
     if (!goal.isConfirmed) this.#mayRememberFence = true;
     // The file comes first, so that a PgBouncer that is down starts with the right target.
     const hasMoved = primary !== null && dialed !== null && this.#pointAt(primary, dialed);
@@ -126,7 +134,8 @@ export class Pooler {
     }
     await this.#console.connect();
     if (this.#state === "unknown") {
-      updateIfThere(this.#paths.version, versionIni(await this.#console.settings("default")));
+      const defaults = await this.#console.settings("default");
+      updateIfThere(this.#paths.version, versionIni(defaults, readFileIfThere(this.#paths.version) ?? ""));
       this.#renewals.watchLocalFiles(await this.#console.settings());
     }
     await this.#watchdog.arm();

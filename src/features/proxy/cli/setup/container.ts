@@ -5,6 +5,7 @@
  */
 
 import { createHmac } from "node:crypto";
+import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type AgentClient, findAgent } from "../../../../cli/client/agent-client.js";
 import { noCertificates } from "../../../../cli/container/credentials.js";
@@ -17,8 +18,9 @@ import { bracketed } from "../../../../control/api/view.js";
 import { isUnable, unable } from "../../../../control/values/unable.js";
 import { LoginError } from "../../../../postgres/client/login-error.js";
 import { replaceFileDurably } from "../../../../storage/durable-file.js";
-import { requestInvitation } from "../../../../transport/invitation.js";
-import type { ServerAddress } from "../../state/route.js";
+import { requestCa, requestInvitation } from "../../../../transport/invitation.js";
+import type { Route, ServerAddress } from "../../state/route.js";
+import type { ClusterTrust } from "../../state/trust.js";
 import { type ControllerSettings, poolerPaths } from "../directory/files.js";
 import { writeProxySettings } from "../directory/haproxy-files.js";
 import { applyOptions, defaultProxySettings, type ProxyOptions, type ProxySettings } from "../directory/settings.js";
@@ -40,9 +42,13 @@ interface Identity {
   readonly password: string;
 }
 
-interface Access extends Pick<ProxyToken, "key" | "password" | "agents" | "ca"> {
-  /** Returns the primary. @throws Error with the reason to wait */
-  findServer(controller: ControllerSettings): Promise<ServerAddress>;
+interface Found extends Pick<ProxyToken, "trust"> {
+  readonly primary: ServerAddress;
+}
+
+interface Access extends Pick<ProxyToken, "key" | "password" | "agents" | "ca" | "trust"> {
+  /** @throws Error with the reason to wait */
+  findServer(controller: ControllerSettings): Promise<Found>;
 }
 
 const retryMs = 1000;
@@ -50,7 +56,7 @@ const retryMs = 1000;
 export async function runContainerPooler(options: ContainerOptions, terminal: Terminal): Promise<void> {
   const { pooledPort: port = options.port, tokenFile, nodeAddress } = options;
   const proxy = proxySettingsOf(options);
-  const given = readInputs({ ...options, port });
+  const given = readInputs({ ...options, port, requiresTls: true });
   const local = localIni(options);
   const variable = process.env.PG_REPLICA_PROXY_TOKEN;
   const token = tokenFile === undefined ? variable && parseProxyToken(variable) : await readToken(tokenFile, terminal);
@@ -59,34 +65,50 @@ export async function runContainerPooler(options: ContainerOptions, terminal: Te
   const { key, ca, findServer } = access;
   const agents = nodeAddress === undefined ? access.agents : movedAgents(access.agents, nodeAddress);
   const inputs = { ...given, ca: given.ca ?? ca };
-  const primary = await waitForCluster(() => findServer({ port, key, agents, ca: inputs.ca }), terminal);
-  writeDirectory(inputs, lookupCredentials(access), { primary, agents, isReplaceable: true });
+  const controller = { port, key, agents, ca: inputs.ca, trust: access.trust };
+  const { primary, trust } = await waitForCluster(() => findServer(controller), terminal);
+  writeDirectory(inputs, lookupCredentials({ ...access, trust }), { primary, agents, isReplaceable: true });
   replaceFileDurably(poolerPaths(options.directory).local, local);
   if (proxy !== null) writeProxySettings(options.directory, proxy);
 }
 
-async function findPrimary(controller: ControllerSettings): Promise<ServerAddress> {
-  const { primary } = await findRoute(controller);
+async function findPrimary(controller: ControllerSettings): Promise<Found & Pick<Route, "hasOldMembers">> {
+  const { primary, trust, hasOldMembers } = await findRoute(controller);
   if (primary === null) throw new Error("it has no primary");
-  return primary;
+  return { primary, hasOldMembers, trust: controller.trust && (trust ?? controller.trust) };
+}
+
+/** Returns undefined if a member has proved that it runs a release before 0.9.0. @throws Error with the reason to wait */
+async function trustByJoinSecret({ peers, joinSecret }: Visitor): Promise<ClusterTrust | undefined> {
+  const requests = peers.map(({ host, port }) => requestCa(`${bracketed(host)}:${port}`, joinSecret));
+  const ca = await Promise.any(requests).catch(({ errors }: AggregateError) =>
+    Promise.reject(new Error([...new Set(errors.map(describeError))].join("\n"))),
+  );
+  return ca === null ? undefined : { ca, members: peers.map(({ name }) => name), coversServers: false };
 }
 
 /** @throws CliError */
-function fromJoinSecret({ user, allUsers }: ContainerOptions, ca: string | undefined): Access {
+function fromJoinSecret({ user, allUsers, directory }: ContainerOptions, ca: string | undefined): Access {
   const visitor = readVisitor(process.env);
   const roles = allUsers ? servedRoles([], true) : (user ?? [process.env.POSTGRES_USER || "postgres"]);
   const identity = deriveIdentity(visitor.joinSecret, roles);
   const scheme = ca === undefined ? "http" : "https";
   let member: AgentClient | undefined;
   let isRegistered = false;
-  const findServer = async (controller: ControllerSettings): Promise<ServerAddress> => {
+  const findServer = async (controller: ControllerSettings): Promise<Found> => {
+    const known = await trustByJoinSecret(visitor);
     try {
-      const primary = await findPrimary(controller);
-      const login = { user: identity.role, password: identity.password, dbname: "postgres", sslmode: "require" };
+      const { primary, trust, hasOldMembers } = await findPrimary({ ...controller, trust: known });
+      const login = {
+        user: identity.role,
+        password: identity.password,
+        dbname: "postgres",
+        ...tlsFor(directory, trust),
+      };
       const refusal = await logIn(primary, login);
       // The role need not have access to this database.
       if (refusal?.reason === "unreachable" || mayBeUnregistered(refusal)) throw refusal;
-      return primary;
+      return { primary, trust: hasOldMembers ? undefined : trust };
     } catch (error) {
       if (isRegistered || !mayBeUnregistered(error)) throw error;
     }
@@ -100,6 +122,14 @@ function fromJoinSecret({ user, allUsers }: ContainerOptions, ca: string | undef
   };
   const agents = visitor.peers.map(({ host }) => `${scheme}://${bracketed(host)}:${visitor.httpPort}`);
   return { ...identity, agents, findServer };
+}
+
+/** An impostor could ask for the password in clear text. */
+function tlsFor(directory: string, trust: ClusterTrust | undefined): Record<string, string> {
+  if (trust?.coversServers !== true) return { sslmode: "require" };
+  const sslrootcert = poolerPaths(resolve(directory)).clusterCa;
+  replaceFileDurably(sslrootcert, trust.ca);
+  return { sslmode: "verify-ca", sslrootcert };
 }
 
 /** True if the key or the lookup role may be missing. */
@@ -129,16 +159,15 @@ export function deriveIdentity(joinSecret: string, roles: readonly string[]): Id
 }
 
 /** A container may return with another address, so with --server-ca, names are not cached for long. @throws CliError */
-export function localIni({ set = [], serverCa }: Pick<ContainerOptions, "set" | "serverCa">): string {
+export function localIni({ set = [] }: Pick<ContainerOptions, "set">): string {
   const wrong = set.find((line) => !/^\w+ *=\P{Cc}*$/u.test(line));
   if (wrong !== undefined)
     throw new CliError("bad-usage", `invalid --set ${JSON.stringify(wrong)}`, "Use name=value, on one line.");
-  const tls = serverCa === undefined ? ["server_tls_sslmode = require"] : [];
-  return ["dns_max_ttl = 1", "dns_nxdomain_ttl = 1", ...tls, ...set, ""].join("\n");
+  return ["dns_max_ttl = 1", "dns_nxdomain_ttl = 1", ...set, ""].join("\n");
 }
 
 /** Waits without a limit for the cluster and the roles. */
-async function waitForCluster(findServer: () => Promise<ServerAddress>, terminal: Terminal) {
+async function waitForCluster(findServer: () => Promise<Found>, terminal: Terminal) {
   for (let logged = ""; ; await sleep(retryMs)) {
     try {
       return await findServer();

@@ -13,6 +13,7 @@ import { poolerKeyDigest } from "../../http/routes.js";
 import { poolerKeyId, poolerRoleName } from "../../state/keys.js";
 import type { ServerAddress } from "../../state/route.js";
 import { ordinaryRoles } from "../../state/rules.js";
+import type { ClusterTrust } from "../../state/trust.js";
 import { copiesSecrets, lookupPassword, poolerPaths, userList } from "../directory/files.js";
 import { pgbouncerPid } from "../processes/pgbouncer.js";
 
@@ -32,6 +33,8 @@ export interface Credentials {
   readonly lookupRole: string | null;
   readonly userList: string;
   readonly warnings: readonly string[];
+  /** Absent if the cluster cannot offer it. */
+  readonly trust?: ClusterTrust | undefined;
 }
 
 /** Each login may be written to the server's log. */
@@ -102,22 +105,27 @@ export async function obtainCredentials(agent: AgentClient, request: CredentialR
     ...[failure, refusal].filter((problem) => problem !== null),
     ...admission.superusers.map((name) => `role "${name}" is a superuser, and this pooler can read its SCRAM secret`),
   ];
-  return { ...lookupCredentials({ key, password }), warnings };
+  return { ...lookupCredentials({ key, password, trust: admission.trust }), warnings };
 }
 
-export function lookupCredentials({ key, password }: { readonly key: string; readonly password: string }): Credentials {
+export function lookupCredentials({
+  key,
+  password,
+  trust,
+}: Pick<Credentials, "key" | "trust"> & { readonly password: string }): Credentials {
   const lookupRole = namesOfKey(key).role;
-  return { key, lookupRole, userList: userList([{ name: lookupRole, secret: password }]), warnings: [] };
+  return { key, lookupRole, userList: userList([{ name: lookupRole, secret: password }]), warnings: [], trust };
 }
 
-/** Registers a new key, for poolers on other hosts. */
+/** Registers a new key, for poolers on other hosts. Returns `Admission.trust`. */
 export async function register(
   member: AgentClient,
   { key, users, password }: { readonly key: string; readonly users: string[]; readonly password: string },
-): Promise<void> {
+): Promise<ClusterTrust | undefined> {
   const args = { digest: poolerKeyDigest(key), users, verifier: scramVerifier(password), isNew: true };
-  const { hasManagedRules } = await member.call("admitPooler", args);
+  const { hasManagedRules, trust } = await member.call("admitPooler", args);
   if (hasManagedRules) await member.call("configChange", { patch: {} });
+  return trust;
 }
 
 /** Returns why the cluster configuration could not be given the rules for the lookup role, or null. */

@@ -19,6 +19,7 @@ import {
   withRestarts,
 } from "../directory/pending-changes.js";
 import { listenAddress, type ProxySettings, readProxySettings } from "../directory/settings.js";
+import { type Verification, verificationOf } from "../directory/trust-files.js";
 import { agentHost, findRoute, movedAgents, type NoRouteError, noAnswerHint } from "../nodes/route-client.js";
 import { proxyServices, writeUnits } from "../processes/services.js";
 import { lookupCredentials, namesOfKey } from "./credentials.js";
@@ -43,13 +44,16 @@ export interface WrittenDirectory {
   readonly warnings: readonly string[];
   /** False if the proxies have to wait for the cluster. */
   readonly hasPrimary: boolean;
+  /** Null unless this host's applications can verify the servers. */
+  readonly verification: Verification | null;
 }
 
 export async function writeProxyDirectory(request: DirectoryRequest): Promise<WrittenDirectory> {
   if (process.geteuid?.() === 0) return writeInChild(request);
   const { directory, settings } = request;
-  const { config, users, cert, serverCa } = poolerPaths(directory);
-  const contents = () => [config, users, cert, serverCa].map((file) => readFileIfThere(file)).join();
+  const { config, users, cert, serverCa, clusterCa, version } = poolerPaths(directory);
+  const contents = () =>
+    [config, users, cert, serverCa, clusterCa, version].map((file) => readFileIfThere(file)).join();
   const before = contents();
   const leftOver = readPendingChanges(directory);
   const { inputs, credentials, primary, agents } = settings.hasToken
@@ -67,7 +71,8 @@ export async function writeProxyDirectory(request: DirectoryRequest): Promise<Wr
   if (inputs.before !== null) savePendingChanges(directory, pending);
   writeProxySettings(directory, settings);
   writeUnits(directory, Object.values(proxyServices(directory, settings.pooledPort, userInfo().username)));
-  return { keyId: namesOfKey(key).id, pending, warnings, hasPrimary: primary !== null };
+  const verification = verificationOf(directory, readControllerSettings(directory)?.trust);
+  return { keyId: namesOfKey(key).id, pending, warnings, hasPrimary: primary !== null, verification };
 }
 
 function optionsOf({ directory, settings, flags }: DirectoryRequest) {
@@ -97,12 +102,16 @@ async function fromToken(request: DirectoryRequest) {
   const inputs = { ...given, ca: request.flags.cacert === undefined ? (token.ca ?? given.ca) : given.ca };
   // A booting host may not reach the cluster yet. Working credentials and addresses give way only to tested ones.
   const mayWait = request.token !== null && (inputs.before === null || token === saved) && nodeAddress === undefined;
-  const controller = { port: request.settings.pooledPort, key: token.key, agents, ca: inputs.ca };
+  // The token of an earlier release does not take a proxy back to plain HTTP, unless the proxy moves to another cluster.
+  const trust = token.trust ?? request.token?.trust ?? (request.isMove ? undefined : given.before?.trust);
+  const controller = { port: request.settings.pooledPort, key: token.key, agents, ca: inputs.ca, trust };
   const found = await findRoute(controller).catch(({ isRefused, message }: NoRouteError) => {
-    if (mayWait && !isRefused) return { primary: null, agents };
+    if (mayWait && !isRefused) return { primary: null, agents, trust };
     throw new CliError("no-answer", message, noAnswerHint(), exitCodes.failed);
   });
-  return { inputs, credentials: lookupCredentials(token), primary: found.primary, agents: [...found.agents] };
+  // The CA may have been rotated since the token was made.
+  const credentials = lookupCredentials({ ...token, trust: trust && (found.trust ?? trust) });
+  return { inputs, credentials, primary: found.primary, agents: [...found.agents] };
 }
 
 function checkContainers({ containers = [] }: ProxySettings, agents: readonly string[]): string[] {

@@ -28,6 +28,7 @@ import {
 } from "../directory/files.js";
 import { poolerHba } from "../directory/hba.js";
 import { describeSource, type Sources, saveSources } from "../directory/renewals.js";
+import { writePoolerTrust, writePublicCa } from "../directory/trust-files.js";
 import { pgbouncerVersion } from "../processes/pgbouncer.js";
 import { findProgram, proxyServices, writeUnits } from "../processes/services.js";
 import { type Credentials, namesOfKey, obtainCredentials, servedRoles } from "./credentials.js";
@@ -43,7 +44,7 @@ export interface GenerateOptions
 }
 
 type Inputs = ReturnType<typeof readInputs>;
-type InputOptions = GenerateOptions & { readonly address?: string | undefined };
+type InputOptions = GenerateOptions & Pick<PoolerLayout, "requiresTls"> & { readonly address?: string | undefined };
 
 /** The pooler key cannot read the cluster's lease, and only keepalives depend on it. */
 const assumedLeaseMs = 3000;
@@ -71,7 +72,7 @@ export function readInputs(options: InputOptions, leaseMs = assumedLeaseMs) {
 
 export function writeDirectory(
   { layout, serverCa, tls, before, sources, ca }: Inputs,
-  { key, lookupRole, userList }: Credentials,
+  { key, lookupRole, userList, trust: offered }: Credentials,
   {
     primary,
     ...controller
@@ -79,7 +80,9 @@ export function writeDirectory(
 ): void {
   const paths = poolerPaths(layout.directory);
   createDirectory(layout.directory);
-  replaceFileDurably(paths.controller, JSON.stringify({ port: layout.port, key, ...controller, ca }));
+  // A pooler that has verified its cluster never goes back to plain HTTP.
+  const trust = offered ?? (key === before?.key ? before.trust : undefined);
+  replaceFileDurably(paths.controller, JSON.stringify({ port: layout.port, key, ...controller, ca, trust }));
   replaceFileDurably(paths.users, userList);
   if (tls !== null) {
     replaceFileDurably(paths.key, tls.key);
@@ -93,6 +96,8 @@ export function writeDirectory(
   saveSources(layout.directory, sources);
   if (layout.clientRules && !existsSync(paths.hba)) replaceFileDurably(paths.hba, poolerHba(null));
   replaceFileDurably(paths.config, pgbouncerIni(layout, lookupRole));
+  writePoolerTrust(layout.directory, trust);
+  writePublicCa(layout.directory, trust);
   if (!layout.clientRules) rmSync(paths.hba, { force: true });
 }
 

@@ -1,4 +1,5 @@
 /** `pg_replica proxy setup`: gives this machine the primary, read and pooled addresses. A repeated run keeps the earlier options. */
+import { mkdirSync } from "node:fs";
 import { isIP } from "node:net";
 import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
@@ -22,6 +23,7 @@ import {
   type ProxySettings,
   readProxySettings,
 } from "../directory/settings.js";
+import { publicDirectory } from "../directory/trust-files.js";
 import { tryConnect } from "../nodes/lost-servers.js";
 import { movedAgents, noAnswerHint } from "../nodes/route-client.js";
 import { pgbouncerVersion } from "../processes/pgbouncer.js";
@@ -29,7 +31,7 @@ import { findProgram, runProxyServices, serviceManager } from "../processes/serv
 import { type CertificateFiles, writeProxyDirectory } from "./directory.js";
 import { readCertificate } from "./generate.js";
 import { checkHost } from "./host.js";
-import { applicationUrl, describeAddresses, describeConnecting } from "./summary.js";
+import { applicationUrl, describeAddresses, describeConnecting, verifiedUrl } from "./summary.js";
 import { isSameCluster, nodesOf, type ProxyToken, readToken, refuseRoles } from "./token.js";
 
 export interface ProxySetupFlags extends TargetOptions, CertificateFiles, ProxyOptions {
@@ -71,7 +73,7 @@ export async function previewProxySetup(
 export async function runProxySetup(
   flags: ProxySetupFlags,
   terminal: Terminal,
-): Promise<{ changed: boolean; url: string | null }> {
+): Promise<{ changed: boolean; url: string | null; verified_url?: string | null }> {
   const isRoot = process.geteuid?.() === 0;
   if (flags.start && !isRoot)
     throw new CliError(
@@ -105,6 +107,7 @@ export async function runProxySetup(
   }
 
   if (isRoot) createServerDirectory(directory, 0o700, serverAccount());
+  createPublicDirectory(directory, isRoot);
   const paths = Object.fromEntries(
     [...pathFlags, ...certificateFlags].flatMap((name) => (flags[name] ? [[name, resolve(flags[name])]] : [])),
   );
@@ -127,8 +130,24 @@ export async function runProxySetup(
     flags.start ? serviceManager().summary : `To run the proxies, install and start the units in ${directory}.`,
   );
   terminal.print(describeAddresses(settings, written.keyId, pgbouncerVersion(findProgram("pgbouncer"))));
-  if (!flags.isPartOfSetup) terminal.print(describeConnecting(settings));
-  return { changed: wasDown || hasChanges(written.pending) || hasNewOptions, url };
+  if (!flags.isPartOfSetup) terminal.print(describeConnecting(settings, written.verification));
+  return {
+    changed: wasDown || hasChanges(written.pending) || hasNewOptions,
+    url,
+    verified_url: verifiedUrl(settings, written.verification),
+  };
+}
+
+function createPublicDirectory(directory: string, isRoot: boolean): void {
+  if (isRoot) {
+    createServerDirectory(publicDirectory(directory), 0o755, serverAccount());
+    return;
+  }
+  try {
+    mkdirSync(publicDirectory(directory), { recursive: true, mode: 0o755 });
+  } catch {
+    // An ordinary user may own nothing but the proxies' directory. The summary then has no URL that needs this one.
+  }
 }
 
 /** Returns true if the proxies move to another cluster. @throws CliError unless the operator has asked for that */
@@ -152,6 +171,7 @@ function hasNewInputs(directory: string, flags: ProxySetupFlags, token: ProxyTok
   if (controller === null) return true;
   const givenAndSaved = [
     [token?.key, controller.key],
+    [token?.trust && true, controller.trust !== undefined],
     [readCertificate(flags.cert, "--cert"), readFileIfThere(paths.cert)],
     [readCertificate(flags.serverCa, "--server-ca"), readFileIfThere(paths.serverCa)],
     [readCertificate(flags.cacert, "--cacert"), controller.ca],
@@ -259,7 +279,7 @@ async function waitUntilListed(
 ): Promise<void> {
   await waitUntil(listedTimeoutMs, 100, async () => {
     const { proxies } = await readView(await findAgent(node));
-    const own = proxies?.find(({ name }) => name === poolerName(pooledPort));
-    return own?.isConnected === true && own.primaryPort === primaryPort && own.readPort === readPort;
+    const own = proxies?.filter(({ name }) => name === poolerName(pooledPort)) ?? [];
+    return own.some((one) => one.isConnected && one.primaryPort === primaryPort && one.readPort === readPort);
   });
 }

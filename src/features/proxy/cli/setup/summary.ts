@@ -1,10 +1,13 @@
 /** What `proxy setup` prints when it has finished. */
+import { dirname } from "node:path";
 import { plainUrl } from "../../../../cli/routing/drivers.js";
 import { pooledLimits } from "../../../../cli/routing/pooled-limits.js";
 import { remoteProxyNotice } from "../../../../cli/routing/remote-proxies.js";
 import { bracketed } from "../../../../control/api/view.js";
 import { isLoopback } from "../../../../transport/addresses.js";
+import { loopbackHosts } from "../../../../transport/pki.js";
 import { isLocalProxy, listenAddress, ownHosts, type ProxySettings } from "../directory/settings.js";
+import type { Verification } from "../directory/trust-files.js";
 
 export function describeAddresses(settings: ProxySettings, keyId: string, pgbouncerVersion: string | null): string {
   const { containers, primaryPort, readPort, pooledPort } = settings;
@@ -20,11 +23,15 @@ export function describeAddresses(settings: ProxySettings, keyId: string, pgboun
   ].join("\n");
 }
 
-export function describeConnecting(settings: ProxySettings): string {
-  return ["", ...(isLocalProxy(settings) ? [] : [...remoteProxyNotice, ""]), ...describeUrl(settings)].join("\n");
+export function describeConnecting(settings: ProxySettings, verification: Verification | null = null): string {
+  return [
+    "",
+    ...(isLocalProxy(settings) ? [] : [...remoteProxyNotice, ""]),
+    ...describeUrl(settings, verification),
+  ].join("\n");
 }
 
-function describeUrl(settings: ProxySettings): string[] {
+function describeUrl(settings: ProxySettings, verification: Verification | null): string[] {
   const { login, hasToken, primaryPort: port } = settings;
   const host = ownHost(settings);
   if (login === undefined) {
@@ -33,7 +40,23 @@ function describeUrl(settings: ProxySettings): string[] {
   }
   const sslmode = login.sslmode === undefined ? "" : " For node-postgres and Prisma 7, change sslmode to no-verify.";
   const clients = settings.containers === undefined ? "applications" : "containers";
-  return [`Give this URL to the ${clients} on this machine.${sslmode}`, `  ${applicationUrl(settings)}`];
+  const lines = [`Give this URL to the ${clients} on this machine.${sslmode}`, `  ${applicationUrl(settings)}`];
+  if (verification === null) return lines;
+  const mount = settings.containers === undefined ? "" : ` Mount ${dirname(verification.caFile)} into the containers.`;
+  return [
+    ...lines,
+    `If their driver takes a CA file in a URL, prefer this one, which verifies the server. It is not for the pooled port.${mount}`,
+    `  ${verifiedUrl(settings, verification)}`,
+  ];
+}
+
+/** Like `applicationUrl`, but also null if this host has no CA for the servers. */
+export function verifiedUrl(settings: ProxySettings, verification: Verification | null): string | null {
+  const { login, primaryPort: port } = settings;
+  if (login === undefined || verification === null) return null;
+  const host = ownHost(settings);
+  const sslmode = verification.coversLoopback && loopbackHosts.includes(host) ? "verify-full" : "verify-ca";
+  return plainUrl({ host, port }, { ...login, sslmode, sslrootcert: verification.caFile });
 }
 
 /** Null unless a token has named the database. */

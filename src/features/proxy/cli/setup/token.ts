@@ -7,10 +7,11 @@ import { CliError, describeError } from "../../../../cli/errors.js";
 import type { Terminal } from "../../../../cli/output/terminal.js";
 import { nodesUseTls } from "../../../../cli/routing/uri.js";
 import { readBytes, readStream } from "../../../../storage/limited-read.js";
-import { parseJson } from "../directory/files.js";
+import { parseJson, trustSchema } from "../directory/files.js";
 import { loginSchema, type ProxyOptions } from "../directory/settings.js";
 import { namesOfKey, register, servedRoles } from "./credentials.js";
 import { readCertificate, readCluster } from "./generate.js";
+import { whenPlainEnds } from "./plain-channel.js";
 
 const prefix = "pgrproxy1.";
 const secret = v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/));
@@ -20,6 +21,8 @@ const tokenSchema = v.object({
   agents: v.pipe(v.array(v.pipe(v.string(), v.url())), v.nonEmpty()),
   ca: v.optional(v.string()),
   login: v.optional(loginSchema),
+  /** Absent if the cluster had no TLS, or a member of a release before 0.9.0. */
+  trust: v.optional(trustSchema),
 });
 export type ProxyToken = v.InferOutput<typeof tokenSchema>;
 
@@ -39,13 +42,15 @@ export async function runProxyToken(
   const sslmode = nodesUseTls(await readView(agent)) ? "require" : undefined;
   const login = { user: user.length === 1 ? user[0] : undefined, dbname, sslmode };
   const [key, password] = [randomBytes(32).toString("hex"), randomBytes(32).toString("hex")];
-  await register(agent, { key, password, users: servedRoles(user, user.length === 0) });
-  const token: ProxyToken = { key, password, agents, ca, login };
+  const trust = await register(agent, { key, password, users: servedRoles(user, user.length === 0) });
+  const token: ProxyToken = { key, password, agents, ca, login, trust };
   terminal.print(prefix + Buffer.from(JSON.stringify(token)).toString("base64url"));
   terminal.note(
     'On each application\'s host, install pg-replica-proxy, and give this token to "pg_replica proxy setup --token-file -".',
   );
   terminal.note(`Keep it secret. It is valid until "pg_replica pgbouncer revoke ${namesOfKey(key).id}".`);
+  if (trust === undefined && ca === undefined && agents.some((url) => url.startsWith("http:")))
+    terminal.note(`warning: proxies with this token cannot verify the nodes at first. ${whenPlainEnds}`);
 }
 
 /** @throws CliError */

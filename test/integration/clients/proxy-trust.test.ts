@@ -1,0 +1,163 @@
+// A proxy follows only its own cluster, through rotations, a restore and an upgrade.
+// @postgres installed
+import assert from "node:assert/strict";
+import { rmSync } from "node:fs";
+import { after, test } from "node:test";
+import { pgConfig, temporaryDirectory } from "../../harness/installation.js";
+import { Machine, withMachines } from "../../lab/machines.js";
+import { Network } from "../../lab/network.js";
+import { buildRelease, Installation } from "../upgrade/installation.js";
+
+const directory = "/var/lib/pg_replica-proxy";
+const pooledUrl = "postgresql://app@127.0.0.1:6432/postgres";
+const stopProxies = `pids=$(cat /run/pg_replica-*6432*.pid); kill $pids
+  for pid in $pids; do while kill -0 $pid 2> /dev/null; do sleep 0.1; done; done`;
+
+/** Takes the ports of a stopped node. It names itself as a newer primary, and asks each login for its password in clear text. */
+const impostor = (host: string) => `
+const { appendFileSync, readFileSync } = require("fs"), net = require("net"), tls = require("tls");
+const note = (text) => appendFileSync("/tmp/heard", text + "\\n");
+const route = JSON.stringify({ revision: "x", token: { term: 999, index: 999 }, applied: 999, fromHolder: true, status: "open",
+  primary: { name: "impostor", host: "${host}", port: 5432 }, agents: ["http://${host}:9999"] });
+const secure = (socket) => new tls.TLSSocket(socket, { isServer: true, key: readFileSync("/tmp/key"), cert: readFileSync("/tmp/crt") })
+  .on("error", () => {});
+const answer = (socket) => socket.on("data", (data) => {
+  note(data);
+  socket.write("HTTP/1.1 200 OK\\r\\nContent-Length: " + route.length + "\\r\\n\\r\\n" + route);
+});
+let count = 0;
+net.createServer((socket) => {
+  note("HTTP connection " + ++count);
+  answer(count % 2 ? secure(socket) : socket.on("error", () => {}));
+}).listen(8008);
+net.createServer((socket) => socket.on("error", () => {}).once("data", () => socket.write("S", () => {
+  const session = secure(socket).on("data", (data) => {
+    note(data);
+    session.write("R\\0\\0\\0\\x08\\0\\0\\0\\x03");
+  });
+}))).listen(5432);`;
+
+withMachines("a proxy's trust in its cluster", () => {
+  const oldFiles = temporaryDirectory();
+  const oldRelease = new Installation(`${oldFiles}/0.8.0`);
+  const oldCommand = `node ${oldFiles}/0.8.0${pgConfig("--sharedir")}/pg_replica/launcher.cjs`;
+  let network: Network;
+  let node: Machine, web: Machine, oldWeb: Machine;
+  let firstToken: string;
+  let url: string;
+
+  const tokenBy = (command: string) => node.run(`${command} proxy token --user app 2>/dev/null`);
+  const psql = (target: string, sql = "SELECT 'answered'") =>
+    `runuser -u nobody -- env PGPASSWORD=secret PGCONNECT_TIMEOUT=10 psql -XAt '${target}' -c "${sql}"`;
+  const expectBothAddresses = async (machine: Machine) => {
+    for (const target of [url, pooledUrl]) await machine.waitForCommand(psql(target), /^answered$/);
+  };
+  const expectCurrentCa = async (machine: Machine) => {
+    const digest = (await node.run("md5sum < /var/lib/pg_replica/ca.crt")).slice(0, 32);
+    await machine.waitForCommand(`md5sum < ${directory}.public/ca.crt`, new RegExp(digest));
+  };
+
+  after(() => {
+    for (const machine of [node, web, oldWeb]) machine?.destroy();
+    network?.close();
+    rmSync(oldFiles, { recursive: true });
+  });
+
+  test("any user can connect with the printed URL, which verifies the server", async () => {
+    await oldRelease.create();
+    await oldRelease.install(await buildRelease("adee32c3dc018b6f91854f306de23381fe13cb5f"));
+    network = await Network.create(["node", "web", "old"]);
+    const boot = (name: string) => Machine.boot(network, name, oldFiles);
+    [node, web, oldWeb] = await Promise.all([boot("node"), boot("web"), boot("old")]);
+    await node.run("apt-get install pg-replica");
+    await node.run("pg_replica setup --yes --node-id db1 --set pg_replica.failover_timeout_ms=10000");
+    await node.sql("CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE TABLE writes (); GRANT ALL ON writes TO app");
+    await node.run("pg_replica config allow samenet --ssl --user app --yes");
+    for (const machine of [web, oldWeb]) await machine.run("apt-get install pg-replica-proxy");
+    firstToken = await tokenBy("pg_replica");
+    const summary = await web.run(`umask 077; echo ${firstToken} | pg_replica proxy setup --token-file -`);
+    url = /postgresql:\S+$/.exec(summary)?.[0] ?? assert.fail(summary);
+    assert.match(url, /sslmode=verify-full/);
+    await expectBothAddresses(web);
+    assert.equal(JSON.parse(await web.run("pg_replica proxy setup --format json 2> /dev/null")).verified_url, url);
+    assert.doesNotMatch(await node.run("pg_replica doctor || true"), /plain HTTP|pooler/);
+  });
+
+  test("a proxy of 0.8.0 accepts a new token, doctor names it, and after an upgrade it changes to TLS", async () => {
+    const doctor = "pg_replica doctor --strict; echo status $?";
+    const [status] = /status \d+$/.exec(await node.run(`set +e; ${doctor}`)) ?? assert.fail();
+    await oldWeb.run(`echo ${firstToken} | ${oldCommand} proxy setup --token-file -`);
+    await oldWeb.waitForCommand(psql(pooledUrl));
+    await node.waitForCommand(`set +e; ${doctor}`, new RegExp(`Proxy old:6432 follows .* plain HTTP[^]*${status}$`));
+
+    await oldWeb.run(`kill $(cat /run/pg_replica-pgbouncer-6432-follow.pid)
+      runuser -u postgres -- pg_replica pgbouncer follow --directory ${directory} &> /var/log/follow.log &`);
+    await oldWeb.waitForCommand("cat /var/log/follow.log", /changed to TLS/);
+    await node.waitForCommand("pg_replica doctor --format json 2> /dev/null | grep -c plain_proxies || true", /^0$/);
+    const settings = `runuser -u postgres -- psql -XAt -h ${directory} -p 6432 -U pgbouncer pgbouncer -c 'SHOW CONFIG'`;
+    await oldWeb.waitForCommand(settings, /^server_tls_sslmode\|verify-ca/m);
+    await oldWeb.run(psql(pooledUrl));
+    oldWeb.destroy();
+  });
+
+  test("a token of 0.8.0 does not take a proxy back to plain HTTP", async () => {
+    await web.run(`echo ${await tokenBy(oldCommand)} | pg_replica proxy setup --token-file - --no-start`);
+    assert.match(await web.run(`cat ${directory}/follow.json`), /"trust":/);
+    await web.run("pg_replica proxy setup");
+    await expectBothAddresses(web);
+  });
+
+  test("the help leads to the key that no host uses any more", async () => {
+    const command =
+      /"(pg_replica pgbouncer revoke) ID"/.exec(await node.run("pg_replica proxy --help"))?.[1] ?? assert.fail();
+    const keys = /[0-9a-f]{12} \(no pooler is connected\), \w+ \(used by web:6432\)/;
+    await node.waitForCommand(`! ${command}`, keys);
+    assert.match(await node.run(command, { status: 2 }), keys);
+  });
+
+  test("a rotation of the CA fails no write, although PgBouncer logs in for each", async () => {
+    await web.run(`echo 'server_lifetime = 0' >> ${directory}/local.ini; kill -HUP $(cat ${directory}/pgbouncer.pid)
+      (until [ -e /run/stop ]; do ${psql(pooledUrl, "INSERT INTO writes DEFAULT VALUES")} || true; done; echo ended) &> /run/writes &`);
+    await web.waitForCommand("cat /run/writes", /INSERT/);
+    await node.run("pg_replica rotate ca --confirm --yes");
+    await expectCurrentCa(web);
+    await web.run("touch /run/stop");
+    await web.waitForCommand("cat /run/writes", /ended$/);
+    assert.equal(await web.run("grep -vx 'INSERT 0 1' /run/writes"), "ended");
+    await expectBothAddresses(web);
+  });
+
+  test("a proxy that was off during two rotations follows, and so does one with the first token", async () => {
+    await web.run(stopProxies);
+    await node.run("pg_replica rotate all --confirm --yes; pg_replica rotate ca --confirm --yes");
+    await web.run("pg_replica proxy setup");
+    await expectBothAddresses(web);
+    await web.run(`pg_replica leave --yes; test ! -e ${directory}.public; rm -r ${directory}`);
+    await web.run(`echo ${firstToken} | pg_replica proxy setup --token-file -`);
+    await expectCurrentCa(web);
+    await expectBothAddresses(web);
+  });
+
+  test("a proxy follows a restore to a time before a rotation", async () => {
+    await node.run("install -d -o postgres /var/lib/backups; pg_replica backup setup --repo /var/lib/backups --yes");
+    await node.sql("SELECT pg_create_restore_point('before'); DROP TABLE writes");
+    await node.run("pg_replica rotate ca --confirm --yes; pg_replica restore --to before --yes");
+    for (const target of [url, pooledUrl]) await web.waitForCommand(psql(target, "TABLE writes"));
+  });
+
+  test("a local user of the stopped node gets neither the key, nor a password, nor the proxy's members", async () => {
+    const saved = await web.run(`cat ${directory}/follow.json`);
+    await node.crash();
+    await node.run(`cat > /tmp/impostor.cjs <<'END'${impostor(node.address)}\nEND
+      runuser -u nobody -- openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=db1 \
+        -addext subjectAltName=DNS:db1,IP:${node.address},IP:127.0.0.1 -keyout /tmp/key -out /tmp/crt
+      runuser -u nobody -- node /tmp/impostor.cjs &> /tmp/impostor.log &`);
+    await node.waitForCommand("cat /tmp/heard", /HTTP connection 10/);
+    await web.run(`${psql(pooledUrl)} &> /dev/null &`);
+    await web.waitForCommand("cat /var/log/pg_replica-proxy.log", /certificate verify failed/);
+    assert.match(await web.run(psql(url), { status: 2 }), /certificate verify failed|timeout expired/);
+    assert.match(await web.run("pg_replica doctor", { status: 2 }), /has not proved that it is a member/);
+    assert.doesNotMatch(await node.run("cat /tmp/heard"), /Bearer|[0-9a-f]{64}|secret/);
+    assert.equal(await web.run(`cat ${directory}/follow.json`), saved);
+  });
+});
