@@ -58,3 +58,4 @@
     - name: Tell later tasks the applications' URL
       ansible.builtin.set_fact:
         pg_replica_url: "{{ pg_replica_proxy.output.url }}"
+        pg_replica_verified_url: "{{ pg_replica_proxy.output.verified_url | default(none) }}"
