@@ -44,6 +44,8 @@ async function setStage(directory: string, { conditions, operations }: HeavyOpti
   const cluster = await createCluster({
     directory: join(directory, "c"),
     startWith: 1,
+    // The operations are compared with stock servers that have no TLS.
+    isSecure: operations.length === 0,
     host: (name) => ({ ...network.host(name), environment }),
     afterInit: (node) => age(node, conditions.timelines),
     settings: {
@@ -67,15 +69,15 @@ async function measure(stage: Stage, options: HeavyOptions): Promise<Measured> {
   if (rows.includes("operations")) await pair.prepare();
   note(`creating ${describeConditions(conditions)}`);
   const size = await fill(cluster, conditions);
-  const keys = await registerProxies(cluster, conditions);
+  const proxies = await registerProxies(cluster, conditions);
   addRules(cluster.node("a"), conditions.rules);
   note(`created ${describeSize(size)}`);
   const stock = rows.includes("operations") ? await pair.measureOperations() : new Map<Operation, number>();
   await pair.stop();
   rmSync(stage.stockDirectory, { recursive: true, force: true });
 
-  startProxies(cluster, keys);
-  await waitForProxies(cluster.node("a"), keys.length);
+  startProxies(cluster, proxies);
+  await waitForProxies(cluster.node("a"), proxies.length);
   if (!options.operations.includes("join")) await addNodes(cluster);
   blocks.endStep("setup");
   const operations: OperationResult[] = [];
@@ -86,7 +88,7 @@ async function measure(stage: Stage, options: HeavyOptions): Promise<Measured> {
     if (name === "join" && result.kind === "failed") return { size, operations };
   }
   const step = async <T>(name: string, work: () => Promise<T>): Promise<T> => {
-    await waitForProxies(await steady(cluster), keys.length);
+    await waitForProxies(await steady(cluster), proxies.length);
     return work().finally(() => blocks.endStep(name));
   };
   const burdened = <T>(work: () => Promise<T>) => burden.during(new ReplicaSubject(cluster).servers, work);

@@ -2,18 +2,14 @@
  * Polls the agents as the controllers of many proxies do, each with a connection of its own to each agent. Real controllers would
  * need more CPU time than the cluster, so these ignore the route. They are always drained in time, and pass every check.
  */
-import { Agent, type IncomingMessage, request } from "node:http";
-import { text } from "node:stream/consumers";
+
 import { setTimeout as sleep } from "node:timers/promises";
-import {
-  outdatedRevision,
-  type PoolerReport,
-  type Route,
-  routeExpiryMs,
-} from "../../src/features/proxy/state/route.js";
+import type { ControllerSettings } from "../../src/features/proxy/cli/directory/files.js";
+import { pollRoute } from "../../src/features/proxy/cli/nodes/route-client.js";
+import { outdatedRevision, type PoolerReport, routeExpiryMs } from "../../src/features/proxy/state/route.js";
 import type { ProxyJob } from "./proxies.js";
 
-const { keys, agents } = JSON.parse(process.argv[2] ?? "") as ProxyJob;
+const { keys, trust, agents } = JSON.parse(process.argv[2] ?? "") as ProxyJob;
 /** As in a controller. */
 const retryMs = 250;
 
@@ -28,28 +24,21 @@ function firstReport(index: number): PoolerReport {
     usesLookup: true,
     canCheck: true,
     needsNode: true,
-    canWait: true,
     addresses: { host: "127.0.0.1", isLocal: true, ...ports, poolMode: "transaction", pgbouncerVersion: "1.24.1" },
     access: { sources, admit: [], isLocal: true, hasHaproxy: true, filtersPool: true },
   };
 }
 
 async function follow({ host, port }: ProxyJob["agents"][number], key: string, index: number): Promise<never> {
-  const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
-  const agent = new Agent({ keepAlive: true, timeout: routeExpiryMs });
+  const agent = `http://${host}:${port}`;
+  // Each copy of the trust has its own connections.
+  const settings: ControllerSettings = { port: 6432, key, agents: [agent], trust: trust && { ...trust } };
   let report = firstReport(index);
   // Real proxies do not start at the same moment.
   await sleep(Math.random() * routeExpiryMs);
   for (;;) {
     try {
-      const response = await new Promise<IncomingMessage>((resolve, reject) => {
-        const poll = request({ host, port, path: "/pooler", method: "POST", headers, agent }, resolve);
-        poll.on("error", reject).on("timeout", () => poll.destroy());
-        poll.end(JSON.stringify(report));
-      });
-      const body = await text(response);
-      if (response.statusCode !== 200) throw new Error(body);
-      const { revision, status, check } = JSON.parse(body) as Route;
+      const { revision, status, check } = await pollRoute(agent, settings, report, () => {});
       const checked = check && { id: check.id, problems: [] };
       report = { ...report, revision, state: status === "open" ? "serving" : "drained", checked };
     } catch {
