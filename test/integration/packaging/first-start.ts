@@ -57,7 +57,8 @@ export function testFirstStart(engine: () => Engine): void {
     await b.start();
     assert.equal(await a.exit(), 1);
     assert.match(a.log(), /running \S+4\.sh.*error: an init script/s);
-    await assert.rejects(b.checkHealth());
+    // Podman exits with 1 if the check has failed, and with 125 if it could not run the check.
+    await assert.rejects(b.checkHealth(), { message: /^status 1 from: / });
   });
 
   it("the next start creates the cluster, with the effect of each init script once", async () => {
