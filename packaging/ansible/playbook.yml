@@ -1,10 +1,10 @@
 ---
-# A host that is down does not keep the nodes from being set up.
+# Any host that fails ends the run, but one that is down does not. any_errors_fatal would end it for both.
 - name: Check the applications' hosts before building anything
   hosts: pg_replica_proxies
   become: true
   gather_facts: false
-  any_errors_fatal: true
+  max_fail_percentage: 0
   ignore_unreachable: true
   tasks:
     - name: Check that a proxy can run

@@ -16,7 +16,7 @@ after(() => rmSync(home, { recursive: true }));
 
 const read = (file: string) => parse(readFileSync(`packaging/ansible/roles/pg_replica/${file}`, "utf8"));
 
-function expectSuccess(program: string, ...args: string[]): void {
+function run(program: string, ...args: string[]): { readonly status: number | null; readonly output: string } {
   const collections = execFileSync("scripts/test-tools/ansible.sh", ["--where"], { encoding: "utf8" }).trim();
   const env = {
     PATH: process.env.PATH,
@@ -31,7 +31,12 @@ function expectSuccess(program: string, ...args: string[]): void {
     env,
     encoding: "utf8",
   });
-  assert.equal(status, 0, error?.message ?? stdout + stderr);
+  return { status, output: error?.message ?? stdout + stderr };
+}
+
+function expectSuccess(program: string, ...args: string[]): void {
+  const { status, output } = run(program, ...args);
+  assert.equal(status, 0, output);
 }
 
 /** Runs tasks on this machine, with the role's variables. */
@@ -80,6 +85,35 @@ test("the role needs the versions of pgBackRest that backups need, and those tha
   const depends = /^Depends: .*/m.exec(readFileSync("packaging/debian/proxy.control", "utf8"))?.[0] ?? "";
   for (const [name, oldest] of Object.entries(read("vars/main.yml").pg_replica_oldest_for_proxy))
     assert(depends.includes(`${name} (>= ${oldest})`), name);
+});
+
+test("the example's first play ends the run if one application's host has an old HAProxy, but not if a host is down", () => {
+  const directory = mkdtempSync(join(home, "check-"));
+  cpSync("packaging/ansible/roles", join(directory, "roles"), { recursive: true });
+  const standIns = { "apt-cache": 'echo "  Candidate: $VERSION"', "apt-get": "true", ssh: "exit 255" };
+  for (const [name, script] of Object.entries(standIns))
+    writeFileSync(join(directory, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  const [check] = parse(readFileSync("packaging/ansible/playbook.yml", "utf8"));
+  const plays = [
+    { ...check, become: false, environment: { PATH: `${directory}:/usr/bin`, VERSION: "{{ version }}" } },
+    { hosts: "localhost", gather_facts: false, tasks: [{ debug: { msg: "building the cluster" } }] },
+  ];
+  writeFileSync(join(directory, "playbook.json"), JSON.stringify(plays));
+  const playOn = (hosts: object) => {
+    writeFileSync(join(directory, "inventory.json"), JSON.stringify({ pg_replica_proxies: { hosts } }));
+    return run("ansible-playbook", "-i", join(directory, "inventory.json"), join(directory, "playbook.json")).output;
+  };
+  const offering = (version: string) => ({
+    version,
+    ansible_connection: "local",
+    ansible_python_interpreter: "/usr/bin/python3",
+  });
+  const down = { version: "", ansible_ssh_executable: join(directory, "ssh") };
+  assert.match(playOn({ down, current: offering("1:2.10.1-1") }), /building the cluster/);
+  const refused = playOn({ old: offering("2.4.24-0ubuntu1"), current: offering("2.6.12-1") });
+  assert.match(refused, /apt offers haproxy 2\.4\.24, but a proxy needs 2\.6 or later/);
+  assert.match(refused, /^current .* failed=0/m);
+  assert.doesNotMatch(refused, /building the cluster/);
 });
 
 test("the role gives its query only to an exporter whose own query fails on a standby", () => {
