@@ -42,6 +42,8 @@ need_test_programs() {
   have google-chrome || { have chromium && ! can_be_root; } ||
     plan_program chromium-headless-shell chromium-headless-shell fonts-dejavu-core
   plan_program haproxy haproxy
+  plan_program sudo sudo
+  plan_program arping iputils-arping
   plan_program dnsmasq dnsmasq-base
   plan_program pgbouncer pgbouncer
   plan_program systemd-analyze systemd

@@ -1,8 +1,8 @@
-// Routing clients with HAProxy (a Patroni-style file and a generated one), PgBouncer and a virtual IP address.
+// Routing clients with HAProxy (a Patroni-style file and a generated one) and PgBouncer.
 // @long
 
 import assert from "node:assert/strict";
-import { chmod, mkdir, readFile, writeFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import pg from "pg";
@@ -15,10 +15,8 @@ import { command, pgReplica } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
 import { startHaproxy } from "../../support/haproxy.js";
 import { startPgbouncer } from "../../support/pgbouncer.js";
-import { configure } from "../../support/settings.js";
 
 const patroniFile = fileURLToPath(new URL("../../../../packaging/haproxy/haproxy-patroni.cfg", import.meta.url));
-const vipHook = fileURLToPath(new URL("../../../../packaging/hooks/vip", import.meta.url));
 const { scenario } = useCluster();
 
 /** The shipped file, with only its addresses and ports replaced. */
@@ -176,67 +174,4 @@ scenario("PgBouncer behind HAProxy follows a failover and a switchover without r
     await pooler.stop();
     await proxy.stop();
   }
-});
-
-scenario("the vip hook moves a virtual IP address with the primary", async (cluster) => {
-  const before = await standing(cluster);
-  const programs = join(cluster.directory, "programs");
-  await mkdir(programs);
-  // A stand-in for ip(8) that keeps each node's addresses in a file.
-  const fake = `#!/bin/sh
-addresses=${cluster.directory}/addresses-$PG_REPLICA_NODE
-case "$1 $2 $3" in
-"-o address show") sed 's/.*/2: eth0 inet & scope global/' "$addresses" 2>/dev/null ;;
-"address add "*) echo "$3" >> "$addresses" ;;
-"address del "*) grep -vxF "$3" "$addresses" > "$addresses.new"; mv "$addresses.new" "$addresses" ;;
-*) exit 1 ;;
-esac
-`;
-  await writeFile(join(programs, "ip"), fake);
-  // The hook must not advertise the address on the real network.
-  await writeFile(join(programs, "arping"), "#!/bin/sh\n");
-  await writeFile(join(programs, "vip"), await readFile(vipHook, "utf8"));
-  for (const name of ["ip", "arping", "vip"]) await chmod(join(programs, name), 0o755);
-  const hook = `PATH=${programs}:$PATH vip 10.0.0.100/24 eth0`;
-  await configure(cluster, names(cluster), { "pg_replica.on_role_change": hook });
-  const holders = async () => {
-    const files = names(cluster).map((name) => [name, join(cluster.directory, `addresses-${name}`)] as const);
-    const texts = await Promise.all(files.map(([, file]) => readFile(file, "utf8").catch(() => "")));
-    return files.filter((_, index) => texts[index]?.trim() === "10.0.0.100/24").map(([name]) => name);
-  };
-  const expectHolder = (name: string) =>
-    waitFor(
-      name === "" ? "nobody to have the address" : `the address to be on ${name} alone`,
-      async () => {
-        const found = (await holders()).join();
-        return found === name || `it is on ${found || "no node"}`;
-      },
-      60_000,
-    );
-  const [next = ""] = names(cluster).filter((name) => name !== before.primary);
-  const switched = await pgReplica(cluster, next, "switchover", "--candidate", next, "--yes");
-  assert.equal(switched.code, 0, switched.err);
-  await expectHolder(next);
-  await cluster.waitForHealthy();
-  await crashWhenReplicated(cluster, next);
-  const last = await cluster.waitForPrimary(names(cluster).filter((name) => name !== next));
-  await expectHolder(last.name);
-  await cluster.waitForHealthy();
-  await expectHolder(last.name);
-
-  // A primary that has lost its majority becomes no standby, and neither does one whose server stays down.
-  const others = cluster.nodes.filter((node) => node !== last);
-  for (const node of others) node.pauseAgent();
-  try {
-    await expectHolder("");
-  } finally {
-    for (const node of others) node.resumeAgent();
-  }
-  await cluster.waitForHealthy();
-  const stopped = await cluster.waitForPrimary(names(cluster));
-  await expectHolder(stopped.name);
-  await stopped.stopHost();
-  await expectHolder((await cluster.waitForPrimary(names(cluster).filter((name) => name !== stopped.name))).name);
-  stopped.startHost();
-  await cluster.waitForHealthy();
 });
