@@ -6,7 +6,7 @@ import { applyCommand } from "../../../../src/control/consensus/state.js";
 import type { ControlState } from "../../../../src/control/state/control-state.js";
 import { emptyControlState } from "../../../../src/control/state/control-state.js";
 import type { Command, CommandBody } from "../../../../src/control/state/entries.js";
-import { formatLsn, lsnDifference, parseLsn } from "../../../../src/control/values/lsn.js";
+import { formatLsn, laterLsn, lsnDifference, parseLsn } from "../../../../src/control/values/lsn.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { compareTokens, formatToken, parseToken } from "../../../../src/control/values/token.js";
 import { Cluster, newCluster, newMember, steadyCluster, tags } from "../fixtures.js";
@@ -480,4 +480,9 @@ test("history names the primary that a failover replaces and the target that an 
   assert.equal(last()?.text, "A switchover from a to the most advanced node was requested.");
   cluster.begin();
   assert.equal(last()?.node, "a");
+});
+
+test("the later of two positions is chosen by value, not by spelling", () => {
+  assert.equal(["0/9", "0/10", "0/A"].reduce(laterLsn), "0/10");
+  assert.equal(laterLsn("1/0", "0/FFFFFFFF"), "1/0");
 });
