@@ -60,9 +60,9 @@ export async function runReinit(
     terminal.print(await agent.call("reinit", args));
     return self;
   });
-  if (mayBeFailing(before)) await repeatUntilBegun(agent, args);
+  const lateStart = mayBeFailing(before) ? await repeatUntilBegun(agent, args) : null;
   if (!options.wait) return;
-  const after = await waitForRestart(agent, node, before.postmasterStartTime, options.deadlineMs);
+  const after = await waitForRestart(agent, node, lateStart ?? before.postmasterStartTime, options.deadlineMs);
   if (after.self.rejoinGivenUp === true) {
     const message = `the re-clone failed: node "${node}" was restarted with its old data`;
     throw new CliError("not-copyable", message, "See that node's log for the cause.", exitCodes.failed);
@@ -93,20 +93,27 @@ function mayBeFailing({ state }: NodeView["self"]): boolean {
   return state === "stopped" || state === "starting" || state === "unreachable";
 }
 
-/** The agent of a failing server exits before each attempt, and forgets a request that it has not stored by then. */
-async function repeatUntilBegun(agent: AgentClient, args: { node: string; source?: string }): Promise<void> {
+/**
+ * The agent of a failing server exits before each attempt, and forgets a request that it has not stored by then.
+ * @returns the start time of a server that was only starting, as after a switchover, and must not be taken for the re-cloned one
+ */
+async function repeatUntilBegun(agent: AgentClient, args: { node: string; source?: string }): Promise<string | null> {
   const deadline = new Deadline(agentGapMs);
+  let wasAbsent = false;
   while (!deadline.passed) {
     try {
       const { self } = await agent.call("nodeView", { node: args.node });
-      if (!mayBeFailing(self)) return;
+      // A small database can be re-cloned entirely while no agent answers.
+      if (!mayBeFailing(self)) return wasAbsent ? null : self.postmasterStartTime;
       if (self.state === "stopped") await agent.call("reinit", args);
     } catch (error) {
       // The agent is absent, or has just begun the re-clone.
       if (!(error instanceof CliError)) throw error;
+      wasAbsent = true;
     }
     await sleep(retryMs);
   }
+  return null;
 }
 
 function wayWithoutAgent(node: string): string {

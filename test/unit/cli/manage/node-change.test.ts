@@ -6,8 +6,11 @@ import { runReinit } from "../../../../src/cli/manage/node-change.js";
 import { realTerminal } from "../../../../src/cli/output/terminal.js";
 import { fakeMember, primaryView, standbyView } from "../../http/fake-view.js";
 
-/** Runs reinit for a node that reports `states` in turn, and returns the state in which each request found it. */
-async function requestsTo(states: string[]): Promise<string[]> {
+/**
+ * Runs reinit for a node that reports `states` in turn, and returns the state in which each request found it.
+ * A state can be followed by "@" and the server's start time.
+ */
+async function requestsTo(states: string[], wait = false): Promise<string[]> {
   const members = [fakeMember(1, "a", { role: "primary" }), fakeMember(2, "b", { role: "stopped" })];
   const requests: string[] = [];
   let state = "";
@@ -16,10 +19,11 @@ async function requestsTo(states: string[]): Promise<string[]> {
     if (command !== "nodeView") return primaryView({ primary: "a", members });
     state = states.shift() ?? assert.fail("the command has not ended");
     if (state === "no agent") throw new CliError("unreachable", "b: connection refused");
-    return { self: { ...standbyView().self, state } };
+    const [name, postmasterStartTime = null] = state.split("@");
+    return { ...standbyView(), self: { ...standbyView().self, state: name, postmasterStartTime } };
   };
   const terminal = { ...realTerminal(), print: () => undefined, note: () => undefined };
-  const options = { yes: true, dryRun: false, wait: false, deadlineMs: 0 };
+  const options = { yes: true, dryRun: false, wait, deadlineMs: 60_000 };
   await runReinit({ where: "a", remote: false, call } as AgentClient, "b", options, terminal);
   assert.deepEqual(states, []);
   return requests;
@@ -33,4 +37,9 @@ test("reinit waits for the agent of a failing server, and asks again if that age
 test("reinit asks once if the re-clone begins, or if the server is running", async () => {
   assert.deepEqual(await requestsTo(["stopped", "no agent", "rejoining"]), ["stopped"]);
   assert.deepEqual(await requestsTo(["streaming"]), ["streaming"]);
+});
+
+test("reinit --wait does not take a server that was only starting for the re-cloned one", async () => {
+  await requestsTo(["starting", "streaming@1", "streaming@1", "rejoining", "streaming@2"], true);
+  await requestsTo(["starting", "no agent", "streaming@2", "streaming@2"], true);
 });
