@@ -105,7 +105,10 @@ static const struct
 	{F_BRINHANDLER, sizeof(BrinSpecialSpace), mask_brin},
 };
 
-/* Returns false if the page holds nothing. */
+/*
+ * Returns false if the page holds nothing that can be compared. That goes for every page of an extension's index, which is
+ * read only so that the server verifies its header and checksum.
+ */
 bool
 pg_replica_mask_index_page(PageCopy *copy)
 {
@@ -120,5 +123,5 @@ pg_replica_mask_index_page(PageCopy *copy)
 			ereport(ERROR, (errcode(ERRCODE_INDEX_CORRUPTED), errmsg("page %u is not a page of this kind of index", copy->block)));
 		return methods[i].mask(copy->page, copy->block);
 	}
-	elog(ERROR, "the index's access method has no mask");
+	return false;
 }

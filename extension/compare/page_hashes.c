@@ -16,6 +16,7 @@
 
 #include "access/htup_details.h"
 #include "access/relation.h"
+#include "access/tableam.h"
 #include "access/visibilitymap.h"
 #include "access/xact.h"
 #include "catalog/pg_sequence.h"
@@ -25,7 +26,6 @@
 #include "storage/bufmgr.h"
 #include "storage/proc.h"
 #include "storage/procarray.h"
-#include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
@@ -65,10 +65,11 @@ ring(void)
 	return strategy;
 }
 
+/* rd_amhandler would not do: a session that has had to rebuild pg_internal.init lacks it for catalogs such as pg_class. */
 static bool
 is_heap(Relation relation)
 {
-	return relation->rd_rel->relkind != RELKIND_SEQUENCE && relation->rd_amhandler == F_HEAP_TABLEAM_HANDLER;
+	return relation->rd_rel->relkind != RELKIND_SEQUENCE && relation->rd_tableam == GetHeapamTableAmRoutine();
 }
 
 /* A primary logs a value ahead of its own, and counts down the steps that remain. All servers agree on the logged value. */
