@@ -4,7 +4,7 @@
 
 import "../../support/features.js";
 import assert from "node:assert/strict";
-import { chmod, readFile, rename, writeFile } from "node:fs/promises";
+import { chmod, mkdir, readFile, rename, rm, rmdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -136,6 +136,7 @@ onOneVersion(scenario)("a lagging standby and a locked table are listed, and are
   const lagging = await compare("a", ...options).finally(() => sql("c", "SELECT pg_wal_replay_resume()"));
   assert.deepEqual([lagging.code, lagging.result, lagging.equal_nodes], [1, "incomplete", ["b"]]);
   assert.match(gapsOf(lagging)[0]?.reason ?? "", /has not reached/);
+  assertEqual(await compare("a", "-d", "postgres", "-t", "accounts"), ["b", "c"]);
 
   const locker = sql("a", "BEGIN; LOCK accounts; SELECT pg_sleep(600)").catch(() => null);
   const holder = "FROM pg_locks WHERE relation = 'accounts'::regclass AND mode = 'AccessExclusiveLock'";
@@ -145,12 +146,26 @@ onOneVersion(scenario)("a lagging standby and a locked table are listed, and are
   await locker;
   assert.deepEqual([locked.code, locked.equal_nodes, gapsOf(locked)[0]?.table], [1, [], "public.accounts"]);
   assert.match(gapsOf(locked)[0]?.reason ?? "", /lock timeout on node "a"/);
+  assertEqual(await compare("a", "-d", "postgres", "-t", "accounts", "--node", "b"), ["b"]);
 
   for (const option of ["--node", "--database", "--table"]) {
     const { code, err } = await pgReplica(cluster, "a", "compare", "-d", "postgres", option, "nowhere");
     assert.equal(code, 2);
     assert.match(err, /"nowhere"/);
   }
+});
+
+scenario("a session that has rebuilt its cache of the catalogs reads them all", async () => {
+  await sql("a", "CREATE DATABASE uncached");
+  // No session can then read or write that cache, which a VACUUM of the catalogs only deletes for a moment.
+  const cache = join(await directoryOf("a", "uncached"), "pg_internal.init");
+  await rm(cache, { force: true });
+  await mkdir(cache);
+  const catalogs = ["pg_class", "pg_attribute", "pg_proc", "pg_type"].flatMap((name) => ["-t", name]);
+  const report = await compare("a", "-d", "uncached", ...catalogs).finally(() => rmdir(cache));
+  await sql("a", "DROP DATABASE uncached");
+  assertEqual(report, ["b", "c"]);
+  assert.deepEqual([report.tables, report.not_compared], [4, []]);
 });
 
 const nodes = ["a", "b", "c"];
@@ -222,7 +237,7 @@ scenario("each kind of damaged page is blamed on the node that has it, and stays
   // Had the comparison set a hint bit in the primary's outdated page, replay would have spread that page.
   const { out } = await pgReplica(cluster, "b", "compare", "-d", "damaged", "-t", "a.stale");
   assert.match(out, /^DIFFERENT the primary a, table a\.stale .*\n {2}Found: +3 missing rows, 2 extra rows\n/);
-  assert.match(out, /pg_replica switchover --candidate b\n {2}pg_replica reinit a\n {2}pg_replica compare$/);
+  assert.match(out, /on the standbys first.*pg_replica switchover --candidate b\n.*pg_replica reinit a /s);
   assert.equal(await value("b", "SELECT count(*) FROM a.stale", "damaged"), "101");
   await sql("a", "DROP DATABASE damaged");
   for (const node of nodes) await dismiss(node, "-d", "damaged");

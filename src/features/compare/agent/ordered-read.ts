@@ -9,7 +9,8 @@ import { method, type Order, type Position, type Reply, type Result } from "../s
 
 type Member = Pick<FeatureMember, "clock" | "server" | "view">;
 
-const replayWaitMs = 1000;
+/** The refusal after this time tells the command that the standby lags, and that it should get on with other parts. */
+const replayWaitMs = 200;
 const replayPollMs = 20;
 
 export async function readInOrder(member: Member, read: () => Promise<Result | Unable>, order?: Order): Promise<Reply> {

@@ -10,6 +10,7 @@ import type { MemberView, NodeView } from "../../../control/view/node-view.js";
 import { leadingMember } from "../../../control/view/progress.js";
 import { method } from "../state/reads.js";
 import type { Subject } from "../state/record.js";
+import { isDisputedData } from "./advice.js";
 import { type Finished, isCleared } from "./clearing.js";
 import { Comparison, type Omission } from "./comparison.js";
 import { counted, formatReport, headlinesOf, type Report, reportOf } from "./report.js";
@@ -31,7 +32,8 @@ const workMs = 5000;
 /** @throws CliError after printing the report, unless everything that can be compared is equal */
 export async function runCompare(agent: AgentClient, options: CompareOptions, terminal: Terminal): Promise<void> {
   const { selection, bytesPerSecond, patienceMs } = options;
-  const { primary, standbys, omissions } = chooseNodes(await readInformedView(agent), options.nodes);
+  const view = await readInformedView(agent);
+  const { primary, standbys, omissions } = chooseNodes(view, options.nodes);
   const unrecorded = new Map<string, string>();
   const record = (node: string, add: readonly Subject[], clear: readonly Subject[]) =>
     agent.call("recordDifferences", { node, add, clear }).catch((error: unknown) => {
@@ -49,8 +51,7 @@ export async function runCompare(agent: AgentClient, options: CompareOptions, te
     send: (node, request, order) =>
       within(patienceMs + workMs, agent.call("readForComparison", { node, method, request, order })),
     now: () => performance.now(),
-    // After an interruption, requests that are still being repeated must not keep the process alive.
-    sleep: (ms): Promise<unknown> => (comparison.isInterrupted ? new Promise(() => undefined) : sleep(ms)),
+    sleep,
     onProgress(database, doneBytes, totalBytes) {
       if (!terminal.interactive && totalBytes < leastProgressBytes) return;
       bar.update(`comparing ${printable(database)}`, { doneBytes, totalBytes });
@@ -82,7 +83,8 @@ export async function runCompare(agent: AgentClient, options: CompareOptions, te
   const notCompared = [...omissions, ...comparison.omissions, ...unmatched];
   const bytes = Math.round(comparison.bytes);
   const report = reportOf({ primary, tables, bytes, differences, not_compared: notCompared }, standbys);
-  terminal.print(formatReport(report, comparison.standbys, options.format, terminal));
+  const allStandbys = view.members.flatMap(({ name, role }) => (name === primary || role === "witness" ? [] : name));
+  terminal.print(formatReport(report, allStandbys, options.format, terminal));
   for (const [node, why] of unrecorded) terminal.note(`warning: could not record the result on node "${node}": ${why}`);
   const isMisspelled = comparison.omissions.every(({ is_expected }) => is_expected);
   requireEqual(report, isMisspelled ? [...comparison.unknownTables] : []);
@@ -144,7 +146,10 @@ function whyOmitted(member: MemberView, isNamed: boolean): Pick<Omission, "reaso
 function requireEqual(report: Report, unknownTables: readonly string[]): void {
   const { result } = report;
   if (result === "different") {
-    const hint = "Nothing was repaired. See docs/operating/compare.md.";
+    const caution = report.differences.some(isDisputedData)
+      ? " Save the standbys' rows before you query these tables on the primary."
+      : "";
+    const hint = `Nothing was repaired.${caution} See docs/operating/compare.md.`;
     throw new CliError("different", `${counted(headlinesOf(report).length, "difference")} found`, hint);
   }
   if (unknownTables[0] !== undefined) {
@@ -152,7 +157,8 @@ function requireEqual(report: Report, unknownTables: readonly string[]): void {
     throw new CliError("bad-usage", `table "${printable(unknownTables[0])}" does not exist`, hint);
   }
   if (result === "incomplete") {
-    const hint = "No difference was found in the rest. Try again, or raise --timeout.";
+    const hint =
+      "No difference was found in the rest. Remove the listed causes or leave those parts out, and compare again. To wait longer for a standby or a lock, raise --timeout.";
     throw new CliError("incomplete", "some data could not be compared", hint, exitCodes.failed);
   }
 }

@@ -37,6 +37,7 @@ const reasons: Readonly<Partial<Record<Relation["kind"], string>>> = {
   "other-method": "only PostgreSQL's own access methods can be compared",
   invalid: "invalid indexes are not read",
 };
+const checksumsOnly = "the pages of an extension's index are checked for damage, but not compared";
 const excluded = "excluded by --exclude-table";
 const dropped = "it was dropped, or is no longer replicated";
 const changingRows = "some rows changed too often to be compared";
@@ -56,6 +57,7 @@ export class Comparison {
   isInterrupted = false;
   readonly #options: ComparisonOptions;
   readonly #nodes: Nodes;
+  readonly #unfinished = new Set<Table>();
   #hasSharedCatalogs = false;
   /** The shared catalogs that still wait for a database which every node can open. */
   #postponed: readonly Choice[] = [];
@@ -78,7 +80,7 @@ export class Comparison {
     try {
       const databases = await this.#selectDatabases();
       if (this.unknownDatabases.length > 0) return;
-      for (const database of databases) await this.#compareDatabase(database);
+      await this.#compareDatabases(databases);
       for (const table of new Set(this.#postponed.map((choice) => choice.table.qualifiedName))) {
         this.#omit(null, { database: null, table }, noCommonDatabase, false);
       }
@@ -86,6 +88,17 @@ export class Comparison {
       if (!(error instanceof Interruption)) throw error;
       this.isInterrupted = true;
       this.#omit(null, { database: null, table: null }, error.message, false);
+    }
+  }
+
+  async #compareDatabases(databases: readonly ListedDatabase[]): Promise<void> {
+    try {
+      for (const database of databases) await this.#compareDatabase(database);
+    } finally {
+      await this.#nodes.overlap.finish().finally(async () => {
+        // No standby counts as equal in a table that was interrupted.
+        for (const { tally } of this.#unfinished) await this.#finish(tally, []);
+      });
     }
   }
 
@@ -136,9 +149,13 @@ export class Comparison {
   async #list(request: Request, tally: Tally): Promise<Answer[]> {
     const nodes = this.#nodes;
     const mayRetry = nodes.retries();
+    // Once the standbys have listed the databases, they have all that was committed before the comparison began. Waiting for
+    // them again in each database would multiply their lag.
+    let awaitsReplay = request.kind === "databases";
     while (this.#standbysOf(tally).length > 0) {
-      const primary = await nodes.askPrimary(request, {});
-      const order = { after: primary.position ?? undefined };
+      const primary = await nodes.askPrimary(request, awaitsReplay ? {} : undefined);
+      const order = awaitsReplay ? { after: primary.position ?? undefined } : undefined;
+      awaitsReplay = true;
       const answers = [primary, ...(await nodes.askStandbys(request, order, this.#standbysOf(tally))).values()];
       if (answers.every(({ outcomes }) => outcomes[0]?.kind === "read")) return answers;
       await decide(nodes, {
@@ -168,25 +185,21 @@ export class Comparison {
       .flatMap((choice) => this.#admit(database, choice, left) ?? []);
     let doneBytes = 0;
     const totalBytes = tables.reduce((sum, { pages, bytesPerPage }) => sum + pages * bytesPerPage, 0);
-    const unfinished = new Set(tables);
-    try {
-      await new TableScan(this.#nodes, database).run(tables, {
-        onProgress: (bytes) => {
-          doneBytes += bytes;
-          this.bytes += bytes;
-          onProgress(database.name, Math.min(doneBytes, totalBytes), totalBytes);
-        },
-        onFinished: async (table) => {
-          unfinished.delete(table);
-          const isCompared = this.#nodes.standbys.some((node) => table.tally.isCompared(node));
-          if (isCompared && table.relation.kind === "table") this.tableCount += 1;
-          await this.#finish(table.tally);
-        },
-      });
-    } finally {
-      // No standby counts as equal in a table that was interrupted.
-      for (const { tally } of unfinished) await this.#finish(tally, []);
-    }
+    for (const table of tables) this.#unfinished.add(table);
+    const scan = new TableScan(this.#nodes, database, {
+      onProgress: (bytes) => {
+        doneBytes += bytes;
+        this.bytes += bytes;
+        onProgress(database.name, Math.min(doneBytes, totalBytes), totalBytes);
+      },
+      onFinished: async (table) => {
+        this.#unfinished.delete(table);
+        const isCompared = this.#nodes.standbys.some((node) => table.tally.isCompared(node));
+        if (isCompared && table.relation.kind === "table") this.tableCount += 1;
+        await this.#finish(table.tally);
+      },
+    });
+    await scan.run(tables);
   }
 
   /** Returns null for a relation that is not read, and lists it unless its table is listed. */
@@ -201,13 +214,16 @@ export class Comparison {
       return null;
     }
     if (relation.kind === "container" || (!isTable && reasons[table.kind] !== undefined)) return null;
+    const isIndex = !isTable && relation.kind !== "toast";
     const reason = reasons[relation.kind];
-    if (reason !== undefined) {
+    if (isIndex && relation.kind === "other-method") {
+      this.#omit(null, own, checksumsOnly, true);
+    } else if (reason !== undefined) {
       this.#omit(null, own, reason, namedBy.length === 0 || !isTable);
       return null;
     }
     if (isTable && namedBy.length > 0) this.selected.push(subject);
-    return new Table(relation, new Tally(subject, isTable ? null : relation.qualifiedName, left));
+    return new Table(relation, new Tally(subject, isTable ? null : { name: relation.qualifiedName, isIndex }, left));
   }
 
   #standbysOf(tally: Tally): string[] {
@@ -217,20 +233,25 @@ export class Comparison {
   async #finish(tally: Tally, standbys = this.#nodes.standbys): Promise<void> {
     const { primary } = this.#nodes;
     const omit = (node: string | null, reason: string, isExpected: boolean) =>
-      this.#omit(node, tally.subject, tally.relation === null ? reason : `${tally.relation}: ${reason}`, isExpected);
+      this.#omit(
+        node,
+        tally.subject,
+        tally.relation === null ? reason : `${tally.relation.name}: ${reason}`,
+        isExpected,
+      );
     // A rewrite of a table replaces its TOAST table, and REINDEX CONCURRENTLY an index.
     if (tally.isGone && tally.relation === null) omit(null, dropped, true);
     for (const [node, why] of tally.undecided) omit(node, why, false);
-    const commonError = tally.commonError();
-    if (commonError !== null) omit(null, `it fails on all nodes: ${commonError}`, false);
+    const damage = tally.commonDamage(primary);
+    if (damage !== null) omit(null, `it fails on all nodes: ${damage.error}`, false);
     if (tally.errors(primary).has(primary)) omit(null, "the primary cannot read it, or its copy is damaged", false);
     const isNamed = this.#options.selection.tables.length > 0;
     for (const node of tally.uncheckedRows) this.#omit(node, tally.subject, changingRows, !isNamed);
     // A busy index always has such pages, so they make no comparison incomplete, and keep no record from being cleared.
     if (tally.hasUncheckedPages)
-      this.#omit(null, { ...tally.subject, table: tally.relation ?? tally.subject.table }, changingPages, true);
+      this.#omit(null, { ...tally.subject, table: tally.relation?.name ?? tally.subject.table }, changingPages, true);
     const differences = tally.differences(primary, standbys);
-    this.differences.push(...differences);
+    this.differences.push(...differences, ...(damage === null ? [] : [damage]));
     for (const node of differences[0]?.suspects ?? []) await this.#options.onSuspect(node, tally.subject);
   }
 

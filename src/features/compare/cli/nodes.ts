@@ -1,8 +1,15 @@
-/** The nodes of one comparison. Repeats the requests that a node cannot serve yet, and gives up a node that stays away. */
+/**
+ * The nodes of one comparison. Repeats the requests that a node cannot serve yet, and gives up a node that stays away.
+ *
+ * Each node gets one request with an `Order` at a time, and one without. The latter never waits for replay, so a lagging standby
+ * goes on with the first pass over the data.
+ */
 
 import { describeError } from "../../../control/errors.js";
 import { isUnable, type Unable, unable } from "../../../control/values/unable.js";
+import { Queue } from "../../../storage/queue.js";
 import { type Answer, method, type Order, type Outcome, type Reply, type Request } from "../state/reads.js";
+import { Overlap } from "./overlap.js";
 
 /** Ends the comparison. What it has found until then is still true. */
 export class Interruption extends Error {}
@@ -23,17 +30,32 @@ export interface NodesOptions {
 
 const firstPauseMs = 20;
 const longestPauseMs = 1000;
+/** The later a standby reads after it has replayed a position, the more pages have changed again. */
+const longestReplayPauseMs = 100;
 /** Even with little patience, a difference gets enough rounds to be confirmed. */
 const leastAttempts = 5;
 
 const oldAgent = "its agent is older than 0.8.0";
+
+/** The requests of one sort to one node. */
+class Lane {
+  readonly queue = new Queue();
+  length = 0;
+  /** True from the time that the node has refused to read in order, until the lane is empty. */
+  isLagging = false;
+}
 
 export class Nodes {
   readonly primary: string;
   readonly bytesPerSecond: number;
   /** Those that have not been given up. */
   standbys: readonly string[];
+  readonly overlap = new Overlap(() => [...this.#lanes.values()].some(({ isLagging }) => isLagging));
   readonly #options: NodesOptions;
+  readonly #lanes = new Map<string, Lane>();
+  /** Why each node has stopped taking part. Its requests that are still waiting end with that. */
+  readonly #failures = new Map<string, Unable>();
+  #interruption: Interruption | null = null;
   #epoch: string | undefined;
   #nextReadMs = 0;
 
@@ -48,14 +70,14 @@ export class Nodes {
    * Returns a function that pauses before another attempt. It resolves with false when there should be no more.
    * Its argument says that the last attempt only waited, and came no closer to a result.
    */
-  retries(): (isBlocked: boolean) => Promise<boolean> {
+  retries(maxPauseMs = longestPauseMs): (isBlocked: boolean) => Promise<boolean> {
     const { now, sleep, patienceMs } = this.#options;
     const deadlineMs = now() + patienceMs;
     let attempts = 0;
     return async (isBlocked) => {
       attempts += 1;
       if ((isBlocked || attempts >= leastAttempts) && now() >= deadlineMs) return false;
-      await sleep(Math.min(firstPauseMs * 2 ** (attempts - 1), longestPauseMs));
+      await sleep(Math.min(firstPauseMs * 2 ** (attempts - 1), maxPauseMs));
       return true;
     };
   }
@@ -64,21 +86,22 @@ export class Nodes {
   async pace(bytes: number): Promise<void> {
     const { now, sleep } = this.#options;
     if (this.bytesPerSecond === 0) return;
-    if (this.#nextReadMs > now()) await sleep(this.#nextReadMs - now());
-    this.#nextReadMs = now() + (1000 * bytes) / this.bytesPerSecond;
+    const waitMs = Math.max(0, this.#nextReadMs - now());
+    this.#nextReadMs = now() + waitMs + (1000 * bytes) / this.bytesPerSecond;
+    if (waitMs > 0) await sleep(waitMs);
   }
 
   /** @throws Interruption */
   async askPrimary(request: Request, order?: Order): Promise<Answer> {
-    const answer = await this.#askFully(this.primary, request, order);
-    if (isUnable(answer)) throw new Interruption(`node "${this.primary}" could not be read: ${answer.why}`);
+    const answer = await this.#askInTurn(this.primary, request, order);
+    if (isUnable(answer)) throw this.#interrupt(`node "${this.primary}" could not be read: ${answer.why}`);
     return answer;
   }
 
   /** The result lacks the standbys that have been given up. @throws Interruption */
   async askStandbys(request: Request, order?: Order, among = this.standbys): Promise<Map<string, Answer>> {
     const asked = this.standbys.filter((node) => among.includes(node));
-    const answers = await Promise.all(asked.map((node) => this.#askFully(node, request, order)));
+    const answers = await Promise.all(asked.map((node) => this.#askInTurn(node, request, order)));
     const answered = new Map<string, Answer>();
     for (const [index, node] of asked.entries()) {
       const answer = answers[index] as Answer | Unable;
@@ -90,9 +113,34 @@ export class Nodes {
 
   /** @throws Interruption */
   giveUp(node: string, why: string): void {
+    if (!this.standbys.includes(node)) return;
     this.standbys = this.standbys.filter((other) => other !== node);
     this.#options.onGivenUp(node, why);
-    if (this.standbys.length === 0) throw new Interruption("no standby is left to compare");
+    if (this.standbys.length === 0) throw this.#interrupt("no standby is left to compare");
+  }
+
+  /** Makes all further requests fail too. */
+  #interrupt(why: string): Interruption {
+    this.#interruption ??= new Interruption(why);
+    return this.#interruption;
+  }
+
+  #laneOf(node: string, order: Order | undefined): Lane {
+    const key = `${node} ${order === undefined}`;
+    const lane = this.#lanes.get(key) ?? new Lane();
+    this.#lanes.set(key, lane);
+    return lane;
+  }
+
+  async #askInTurn(node: string, request: Request, order: Order | undefined): Promise<Answer | Unable> {
+    const lane = this.#laneOf(node, order);
+    lane.length += 1;
+    try {
+      return await lane.queue.run(() => this.#askFully(node, request, order));
+    } finally {
+      lane.length -= 1;
+      if (lane.length === 0) lane.isLagging = false;
+    }
   }
 
   /** The position is the one after the last read. */
@@ -108,11 +156,19 @@ export class Nodes {
 
   /** Resolves with the reason if the node does not answer in time. */
   async #ask(node: string, request: Request, order: Order | undefined): Promise<Answer | Unable> {
-    const mayRetry = this.retries();
+    const awaitsReplay = order?.after !== undefined;
+    const mayRetry = this.retries(awaitsReplay ? longestReplayPauseMs : longestPauseMs);
     for (;;) {
+      if (this.#interruption !== null) throw this.#interruption;
+      const failure = this.#failures.get(node);
+      if (failure !== undefined) return failure;
       const reply = await this.#options.send(node, request, order).catch(replyFor);
       if (reply.kind === "answer") return reply.method === method ? this.#checked(node, reply) : unable(oldAgent);
-      if (reply.isLasting || !(await mayRetry(true))) return reply;
+      if (awaitsReplay) {
+        this.#laneOf(node, order).isLagging = true;
+        this.overlap.wake();
+      }
+      if (reply.isLasting || !(await mayRetry(true))) this.#failures.set(node, reply);
     }
   }
 
@@ -120,7 +176,7 @@ export class Nodes {
   #checked(node: string, answer: Answer): Answer {
     if (node === this.primary) this.#epoch ??= answer.epoch;
     const hasChanged = node === this.primary ? answer.epoch !== this.#epoch : answer.isPrimary;
-    if (hasChanged) throw new Interruption("the primary has changed");
+    if (hasChanged) throw this.#interrupt("the primary has changed");
     return { ...answer, outcomes: answer.outcomes.map((outcome) => naming(node, outcome)) };
   }
 }

@@ -3,6 +3,7 @@
 import { type Format, formatBytes, formatted, printable } from "../../../cli/output/formats.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { describeSubject } from "../state/record.js";
+import { adviceFor } from "./advice.js";
 import type { Omission } from "./comparison.js";
 import type { ReportedDifference } from "./tally.js";
 
@@ -30,7 +31,7 @@ export function reportOf(facts: Facts, standbys: readonly string[]): Report {
   return { result, equal_nodes: standbys.filter(isEqual), ...facts };
 }
 
-/** @param standbys those that were compared until the end */
+/** @param standbys all of them, including those that were not compared */
 export function formatReport(report: Report, standbys: readonly string[], format: Format, terminal: Terminal): string {
   const rows = [
     ...report.differences.map((item) => ({
@@ -48,9 +49,9 @@ export function formatReport(report: Report, standbys: readonly string[], format
 export function headlinesOf({ primary, differences }: Report): ReportedDifference[] {
   const headlines = new Map<string, ReportedDifference>();
   for (const difference of differences) {
-    const { database, table, relation, suspects } = difference;
+    const { database, table, relation, suspects, is_on_all_nodes } = difference;
     const node = suspects.includes(difference.node) ? difference.node : primary;
-    const key = JSON.stringify([node, database, table, relation]);
+    const key = JSON.stringify([node, database, table, relation, is_on_all_nodes]);
     const error = headlines.get(key)?.error ?? null;
     headlines.set(key, node === difference.node ? difference : { ...reversed(difference), node, error });
   }
@@ -67,16 +68,18 @@ function pretty(report: Report, standbys: readonly string[], { colors }: Termina
   const { primary, not_compared: omissions, equal_nodes: equal } = report;
   const blocks = headlinesOf(report).map((difference) => {
     const { node, relation, groups, suspects, examples, example_pages: pages } = difference;
+    const isCommon = difference.is_on_all_nodes;
+    const agreement = groups.map((group) => (group.length > 1 ? `${group.join(", ")} agree` : `${group} is alone`));
     const lines = [
       ...(relation === null ? [] : [`  In:       ${relation}`]),
       `  Found:    ${describeDifference(difference)}`,
       ...(examples.length === 0 ? [] : [`  Rows at:  ${examples.join(" ")}`]),
       ...(pages.length === 0 ? [] : [`  Pages:    ${pages.join(" ")}`]),
-      `  Nodes:    ${groups.map((group) => (group.length > 1 ? `${group.join(", ")} agree` : `${group} is alone`)).join("; ")}`,
-      `  Suspect:  ${suspects.join(", ")}`,
+      `  Nodes:    ${isCommon ? groups.flat().join(", ") : agreement.join("; ")}`,
+      ...(isCommon ? [] : [`  Suspect:  ${suspects.join(", ")}`]),
     ];
-    const who = node === primary ? `the primary ${node}` : `node ${node}`;
-    const title = `${colors.red("DIFFERENT")} ${printable(`${who}, ${describeSubject(difference)}`)}`;
+    const who = isCommon ? "all compared nodes" : node === primary ? `the primary ${node}` : `node ${node}`;
+    const title = `${colors.red(isCommon ? "DAMAGED" : "DIFFERENT")} ${printable(`${who}, ${describeSubject(difference)}`)}`;
     return [title, ...lines.map(printable)].join("\n");
   });
   const gaps = omissions
@@ -91,31 +94,10 @@ function pretty(report: Report, standbys: readonly string[], { colors }: Termina
     gaps.join("\n"),
     ...blocks,
     report.result === "equal" ? colors.green(summary) : summary,
-    nextSteps(report, standbys).map(printable).join("\n"),
+    ...adviceFor({ ...report, standbys }).map((lines) => lines.map(printable).join("\n")),
   ]
     .filter((block) => block !== "")
     .join("\n\n");
-}
-
-function nextSteps({ primary, differences }: Report, standbys: readonly string[]): string[] {
-  const suspects = [...new Set(differences.flatMap((difference) => difference.suspects))].sort();
-  if (suspects.length === 0) return [];
-  const dismissals = suspects.map((node) => `  pg_replica compare --dismiss ${node}`);
-  const sound = [primary, ...standbys].find((node) => !suspects.includes(node));
-  if (sound === undefined) {
-    return [
-      "Every node is a suspect. Choose the best one, save what only the others have, and dismiss its record:",
-      ...dismissals,
-    ];
-  }
-  return [
-    "If a suspect is right, dismiss its record:",
-    ...dismissals,
-    "Otherwise save any rows that only a suspect has, and run:",
-    ...(sound === primary ? [] : [`  pg_replica switchover --candidate ${sound}`]),
-    ...suspects.map((node) => `  pg_replica reinit ${node}`),
-    "  pg_replica compare",
-  ];
 }
 
 function expectedLines(omissions: readonly Omission[]): string[] {

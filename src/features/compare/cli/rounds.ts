@@ -11,7 +11,10 @@ export interface Question<Part> {
   requestFor(parts: readonly Part[]): Request;
   standbysOf(part: Part): readonly string[];
   bytesOf(part: Part): number;
-  /** Is called once for each part and standby, unless the standby is given up. */
+  /**
+   * Is called once for each part and standby, unless the standby is given up. All calls come together at the end, so that
+   * an overlapping question never finds one of two agreeing standbys with enough clues, and the other without.
+   */
   onVerdict(part: Part, standby: string, verdict: PartVerdict | Undecided): void;
 }
 
@@ -23,6 +26,15 @@ interface Open<Part> {
 
 /** @throws Interruption */
 export async function decide<Part>(nodes: Nodes, question: Question<Part>): Promise<void> {
+  const verdicts: Array<Parameters<Question<Part>["onVerdict"]>> = [];
+  try {
+    await runRounds(nodes, { ...question, onVerdict: (...verdict) => verdicts.push(verdict) });
+  } finally {
+    for (const verdict of verdicts) question.onVerdict(...verdict);
+  }
+}
+
+async function runRounds<Part>(nodes: Nodes, question: Question<Part>): Promise<void> {
   const outcomeOf = ({ outcomes }: Answer, index: number) => outcomes[index] as Outcome;
   const askPrimary = async (parts: readonly Part[], after?: Position) => {
     await nodes.pace(parts.reduce((sum, part) => sum + question.bytesOf(part), 0));

@@ -1,6 +1,7 @@
 /**
  * Compares the relations of one database. All nodes first hash the same ranges of pages at the same time, which settles whatever
  * nobody is writing. The ranges that do not match are hashed page by page, and the pages that still do not match are decided in rounds.
+ * Those later steps wait for the standbys' replay, so they are jobs that can overlap (overlap.ts).
  */
 
 import type { Answer, Database, Outcome, Range, Relation } from "../state/reads.js";
@@ -27,6 +28,8 @@ export class Table {
   /** The size of the largest copy when it was first read. Even an empty table is read, because its file may be missing. */
   pages: number;
   pagesPerRead: number;
+  /** The number of jobs that work on it, including the first pass. */
+  users = 0;
   readonly #measuredOn = new Set<string>();
 
   constructor(
@@ -50,6 +53,15 @@ interface Piece {
   readonly ranges: readonly Range[];
 }
 
+/** The result of hashing some pieces once on each node. */
+interface Reading {
+  /** The ranges that have a fault, or whose digests differ, which on a busy table proves nothing. */
+  readonly mismatches: readonly Piece[];
+  /** The parts of the pieces that took too long. */
+  readonly divided: readonly Piece[];
+  readonly failed: ReadonlyArray<{ readonly piece: Piece; readonly outcomes: ReadonlyMap<string, Outcome> }>;
+}
+
 export interface ScanEvents {
   onProgress(bytes: number): void;
   onFinished(table: Table): Promise<void>;
@@ -59,20 +71,43 @@ export class TableScan {
   constructor(
     readonly nodes: Nodes,
     readonly database: Database,
+    readonly events: ScanEvents,
   ) {}
 
-  /** @throws Interruption */
-  async run(tables: readonly Table[], events: ScanEvents): Promise<void> {
+  /** Resolves after the first pass. While a standby lags, some tables are finished later, by `nodes.overlap`. @throws Interruption */
+  async run(tables: readonly Table[]): Promise<void> {
     const waiting = [...tables].reverse();
+    for (const table of tables) table.users += 1;
     while (waiting.length > 0) {
       const { begun, pieces } = this.#nextBatch(waiting);
-      await this.#compare(pieces);
-      events.onProgress(total(pieces, bytesOf));
+      const reading = await this.#read(pieces, false);
+      await this.#startJob(pieces, () => this.#recheck(reading));
+      this.events.onProgress(total(pieces, bytesOf));
       for (const table of begun.reverse()) {
-        if (table.nextPage < table.pages && this.#standbysOf(table).length > 0) waiting.push(table);
-        else await events.onFinished(table);
+        if (this.#hasUnreadPages(table)) waiting.push(table);
+        else await this.#release(table);
       }
     }
+  }
+
+  #startJob(pieces: readonly Piece[], job: () => Promise<void>): Promise<void> {
+    const tables = new Set(pieces.map(({ table }) => table));
+    for (const table of tables) table.users += 1;
+    return this.nodes.overlap.start(async () => {
+      await job();
+      for (const table of tables) await this.#release(table);
+    });
+  }
+
+  async #release(table: Table): Promise<void> {
+    table.users -= 1;
+    if (table.users > 0) return;
+    // If the first pass could not read a table, only a job has learned its size.
+    await (this.#hasUnreadPages(table) ? this.run([table]) : this.events.onFinished(table));
+  }
+
+  #hasUnreadPages(table: Table): boolean {
+    return table.nextPage < table.pages && this.#standbysOf(table).length > 0;
   }
 
   #nextBatch(waiting: Table[]): { begun: Table[]; pieces: Piece[] } {
@@ -92,52 +127,61 @@ export class TableScan {
     return { begun, pieces };
   }
 
-  async #compare(pieces: readonly Piece[]): Promise<void> {
-    const byPage = (await this.#mismatches(pieces, false)).map(({ table, ranges }) => ({
+  async #recheck(first: Reading): Promise<void> {
+    const byPage = (await this.#allMismatches(first, false)).map(({ table, ranges }) => ({
       table,
       ranges: ranges.flatMap((range) => sliced(range, 1)),
     }));
     for (const batch of batches(byPage, digestsPerRequest)) {
-      const pages = await this.#mismatches(batch, true);
-      for (const part of batches(pages, pagesPerRound)) await this.#decide(part, "pages");
+      await this.#startJob(batch, async () => {
+        const pages = await this.#allMismatches(await this.#read(batch, true), true);
+        for (const part of batches(pages, pagesPerRound)) await this.#startJob(part, () => this.#decide(part, "pages"));
+      });
     }
   }
 
-  /**
-   * Returns the ranges that have a fault, or whose digests differ, which on a busy table proves nothing.
-   * @param awaitsReplay makes the standbys read after the primary, so that their lag causes no mismatch
-   */
-  async #mismatches(pieces: readonly Piece[], awaitsReplay: boolean): Promise<Piece[]> {
-    const mismatches: Piece[] = [];
+  /** Repeats what a reading has left unread, until it is read or given up. */
+  async #allMismatches(first: Reading, awaitsReplay: boolean): Promise<Piece[]> {
+    const all: Piece[] = [];
     const mayRetry = this.nodes.retries();
-    let open = this.#wanted(pieces);
-    while (open.length > 0) {
-      const answers = await this.#readDigests(open, awaitsReplay);
-      const divided: Piece[] = [];
-      const failed: Array<{ piece: Piece; outcomes: Map<string, Outcome> }> = [];
-      for (const [index, piece] of open.entries()) {
-        const readers = [this.nodes.primary, ...this.#standbysOf(piece.table)];
-        const outcomes = new Map(readers.map((node) => [node, answers.get(node)?.outcomes[index] as Outcome]));
-        const all = [...outcomes.values()];
-        for (const [node, outcome] of outcomes) if (outcome.kind === "read") piece.table.measured(node, outcome.size);
-        const values = all.flatMap((outcome) => (outcome.kind === "read" ? [outcome.digests] : []));
-        if (values.length === all.length) {
-          const ranges = piece.ranges.filter((_, at) => values.some((own) => !own[at] || own[at] !== values[0]?.[at]));
-          if (ranges.length > 0) mismatches.push({ table: piece.table, ranges });
-        } else if (all.some(({ kind }) => kind === "slow") && total(piece.ranges, lengthOf) > 1) {
-          divided.push(...divide(piece));
-        } else {
-          failed.push({ piece, outcomes });
-        }
-      }
+    for (let reading = first; ; ) {
+      const { mismatches, divided, failed } = reading;
+      all.push(...mismatches);
       const unread = failed.map(({ piece }) => piece);
       await this.#decide(unread, "digests");
       if (this.#wanted(unread).length > 0 && !(await mayRetry(false))) {
         for (const { piece, outcomes } of failed) this.#abandon(piece.table, outcomes);
       }
-      open = this.#wanted([...divided, ...unread]);
+      const open = this.#wanted([...divided, ...unread]);
+      if (open.length === 0) return all;
+      reading = await this.#read(open, awaitsReplay);
     }
-    return mismatches;
+  }
+
+  /** @param awaitsReplay makes the standbys read after the primary, so that their lag causes no mismatch */
+  async #read(all: readonly Piece[], awaitsReplay: boolean): Promise<Reading> {
+    const mismatches: Piece[] = [];
+    const divided: Piece[] = [];
+    const failed: Array<Reading["failed"][number]> = [];
+    const pieces = this.#wanted(all);
+    if (pieces.length === 0) return { mismatches, divided, failed };
+    const answers = await this.#readDigests(pieces, awaitsReplay);
+    for (const [index, piece] of pieces.entries()) {
+      const readers = [this.nodes.primary, ...this.#standbysOf(piece.table)];
+      const outcomes = new Map(readers.map((node) => [node, answers.get(node)?.outcomes[index] as Outcome]));
+      const results = [...outcomes.values()];
+      for (const [node, outcome] of outcomes) if (outcome.kind === "read") piece.table.measured(node, outcome.size);
+      const values = results.flatMap((outcome) => (outcome.kind === "read" ? [outcome.digests] : []));
+      if (values.length === results.length) {
+        const ranges = piece.ranges.filter((_, at) => values.some((own) => !own[at] || own[at] !== values[0]?.[at]));
+        if (ranges.length > 0) mismatches.push({ table: piece.table, ranges });
+      } else if (results.some(({ kind }) => kind === "slow") && total(piece.ranges, lengthOf) > 1) {
+        divided.push(...divide(piece));
+      } else {
+        failed.push({ piece, outcomes });
+      }
+    }
+    return { mismatches, divided, failed };
   }
 
   async #readDigests(pieces: readonly Piece[], awaitsReplay: boolean): Promise<Map<string, Answer>> {

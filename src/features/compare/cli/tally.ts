@@ -8,6 +8,7 @@ export interface ReportedDifference extends Subject {
   readonly node: string;
   /** The index or TOAST table that differs, or null if it is the table itself. */
   readonly relation: string | null;
+  readonly is_index: boolean;
   readonly kind: "rows" | "pages" | "missing" | "extra" | "unreadable";
   readonly different_rows: number;
   readonly missing_rows: number;
@@ -24,11 +25,15 @@ export interface ReportedDifference extends Subject {
   readonly groups: ReadonlyArray<readonly string[]>;
   /** The nodes on which the difference is recorded. */
   readonly suspects: readonly string[];
+  /** True for damage that every node in `groups` has. `node` is then the primary, and there are no suspects. */
+  readonly is_on_all_nodes: boolean;
 }
 
 /** Confirming a clue takes several reads, and the remedy does not depend on their number. */
 const enoughClues = 1000;
 const exampleCount = 5;
+/** What the library of release 0.8.0 says about every sound page of an extension's index. */
+const unknownToOldLibrary = "the index's access method has no mask";
 
 export class Tally {
   /** Why the relation was not completely compared, for each standby. */
@@ -46,7 +51,7 @@ export class Tally {
   /** @param excluded the standbys that do not take part */
   constructor(
     readonly subject: Subject,
-    readonly relation: string | null = null,
+    readonly relation: { readonly name: string; readonly isIndex: boolean } | null = null,
     excluded: readonly string[] = [],
   ) {
     this.#stopped = new Set(excluded);
@@ -73,6 +78,7 @@ export class Tally {
       if (clue.kind === "unchecked-rows") this.uncheckedRows.add(node);
       else if (clue.kind === "unchecked-page") this.hasUncheckedPages = true;
       else if (clue.kind === "gone") this.isGone = true;
+      else if (isFromOldLibrary(clue)) this.#stopped.add(node);
       else this.#noteDifference(node, clue);
       if (concernsWhole(clue)) this.#stopped.add(node);
     }
@@ -96,10 +102,24 @@ export class Tally {
     return errors;
   }
 
-  /** Returns the primary's error in a place that works on no node, or null. */
-  commonError(): string | null {
+  /**
+   * Describes the first place that works on no node, or returns null. It makes no suspects, because a record on every node
+   * would only prevent all switchovers.
+   */
+  commonDamage(primary: string): ReportedDifference | null {
     const working = this.#workingPlaces();
-    return this.#faults.find(({ block }) => !working.has(block))?.primary ?? null;
+    const first = this.#faults.find(({ block }) => !working.has(block));
+    if (first === undefined) return null;
+    const standbys = this.#faults.filter(({ block }) => block === first.block).map(({ node }) => node);
+    return {
+      node: primary,
+      ...this.#place(),
+      ...detailsOf([], first.primary),
+      is_partial: true,
+      groups: [[primary, ...standbys.sort()]],
+      suspects: [],
+      is_on_all_nodes: true,
+    };
   }
 
   #workingPlaces(): Set<number | null> {
@@ -124,14 +144,22 @@ export class Tally {
     const different = groups.flat().filter((node) => errors.has(node) || this.#contents.has(node));
     return different.map((node) => ({
       node,
-      ...this.subject,
-      relation: this.relation,
+      ...this.#place(),
       ...detailsOf(this.#contents.get(node) ?? [], errors.get(node) ?? null),
       is_partial: node === primary || !this.wants(node),
       groups,
       suspects,
+      is_on_all_nodes: false,
     }));
   }
+
+  #place() {
+    return { ...this.subject, relation: this.relation?.name ?? null, is_index: this.relation?.isIndex ?? false };
+  }
+}
+
+function isFromOldLibrary(clue: Clue): boolean {
+  return clue.kind === "fault" && [clue.primary, clue.standby].includes(unknownToOldLibrary);
 }
 
 function concernsWhole(clue: Clue): boolean {

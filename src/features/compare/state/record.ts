@@ -59,6 +59,6 @@ export function differenceFindings(record: readonly Subject[], node: string): Fi
     return [{ ...finding, level: "warning", problem, fix }];
   }
   const problem = `a comparison has found that its data differs from another node's or is unreadable, in ${named}${more}`;
-  const fix = `Run "pg_replica compare" to see which nodes agree. If this node is wrong, make sure that it is a standby and run "pg_replica reinit ${node}".`;
+  const fix = `Run "pg_replica compare", and follow its advice. Until you have saved the standbys' rows, do not query those tables on the primary, which can overwrite them.`;
   return [{ ...finding, level: "error", problem, fix }];
 }

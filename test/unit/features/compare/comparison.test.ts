@@ -1,12 +1,15 @@
 // The whole comparison, against a model of three servers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { adviceFor } from "../../../../src/features/compare/cli/advice.js";
 import { isCleared } from "../../../../src/features/compare/cli/clearing.js";
 import { Comparison, type ComparisonOptions } from "../../../../src/features/compare/cli/comparison.js";
 import { headlinesOf, reportOf } from "../../../../src/features/compare/cli/report.js";
 import {
   type Answer,
   method,
+  type Order,
   type Outcome,
   type Page,
   type Relation,
@@ -32,14 +35,20 @@ const orders: Subject = { database: "shop", table: "public.orders" };
 
 const indexOid = 10;
 
-/** One database with at most one table, which has one index. Tests change the fields, at the start or in `onRequest`. */
+/** Each database has at most one table, which has one index. Tests change the fields, at the start or in `onRequest`. */
 class Server {
   rows: Rows | null = freshRows();
   /** The only page of the index. */
   index = { hash: "i0", lsn: "1" };
+  indexFault = "";
+  indexKind: Relation["kind"] = "index";
   /** The pages of the table that cannot be read. */
   torn: number[] = [];
   hasDatabase = true;
+  /** All have the same contents. */
+  databases = ["shop"];
+  bytesPerPage = 8192;
+  lagMs = 0;
   isShared = false;
   file = "";
   epoch = "1";
@@ -51,25 +60,42 @@ class Server {
 
   constructor(readonly isPrimary: boolean) {}
 
-  answer(request: Request): Reply {
+  /** A position in the WAL is the time at which the primary was there. */
+  answer(request: Request, order: Order | undefined, nowMs: number): Reply {
     const { isPrimary, epoch, method } = this;
-    const position = { timeline: 1, lsn: "0/1" };
+    const replayedMs = Math.max(0, nowMs - this.lagMs);
+    if (Number(order?.after?.lsn.slice(2)) > replayedMs) return { kind: "unable", why: "it lags", isLasting: false };
+    const position = { timeline: 1, lsn: `0/${replayedMs}` };
     const answer = { kind: "answer", isPrimary, epoch, position, ...(method && { method }) } as const;
     return this.refuse ?? { ...answer, ...this.#result(request) };
   }
 
   #result(request: Request): Pick<Answer, "outcomes" | "databases" | "relations"> {
     const opened = { kind: "read", size: 0, file: "", digests: [], pages: [] } as const;
-    const shop = { oid: 5, name: "shop", nameInHex: "", acceptsConnections: true, version: "" };
+    const databases = this.databases.map((name, oid) => ({
+      oid,
+      name,
+      nameInHex: "",
+      acceptsConnections: true,
+      version: "",
+    }));
     if (request.kind === this.failsAt) return { outcomes: [{ kind: "failed", message: "a file is missing" }] };
-    if (request.kind === "databases") return { outcomes: [opened], databases: this.hasDatabase ? [shop] : [] };
+    if (request.kind === "databases") return { outcomes: [opened], databases: this.hasDatabase ? databases : [] };
     if (!this.hasDatabase) return { outcomes: [{ kind: "absent" }] };
     if (request.kind === "relations") {
       const relation = (oid: number, name: string, kind: Relation["kind"], owner: number | null): Relation => {
         const names = { oid, schema: "public", name, qualifiedName: `public.${name}` };
-        return { ...names, kind, owner, isShared: this.isShared, parents: [], pages: 1, bytesPerPage: 8192 };
+        return {
+          ...names,
+          kind,
+          owner,
+          isShared: this.isShared,
+          parents: [],
+          pages: 1,
+          bytesPerPage: this.bytesPerPage,
+        };
       };
-      const relations = [relation(9, "orders", "table", null), relation(indexOid, "orders_key", "index", 9)];
+      const relations = [relation(9, "orders", "table", null), relation(indexOid, "orders_key", this.indexKind, 9)];
       return { outcomes: [opened], relations: this.rows === null ? [] : relations };
     }
     // Like a server that runs out of time, it answers for only one table.
@@ -81,7 +107,8 @@ class Server {
     const isIndex = read.oid === indexOid;
     const failure = isIndex ? null : this.fail(read);
     if (failure !== null) return failure;
-    const pageAt = (block: number) => (isIndex ? { block, ...this.index, fault: "", rows: [] } : this.#page(block));
+    const pageAt = (block: number) =>
+      isIndex ? { block, ...this.index, fault: this.indexFault, rows: [] } : this.#page(block);
     const ranges = read.ranges.map(([from, to]) => Array.from({ length: to - from }, (_, at) => pageAt(from + at)));
     const digests = ranges.map((range) =>
       range.some(({ fault }) => fault) ? "" : String(range.map(({ hash }) => hash)),
@@ -110,25 +137,29 @@ async function compare(
 ) {
   const servers = { a: new Server(true), b: new Server(false), c: new Server(false) };
   prepare(servers);
-  let nowMs = 0;
+  let nowMs = 1;
+  const timers: Array<{ atMs: number; resolve: (value: null) => void }> = [];
   const suspects = new Set<string>();
   const chosen = { primary: "a", standbys: ["b", "c"], selection: everything, ...options };
   const comparison = new Comparison({
     patienceMs: 10_000,
     bytesPerSecond: 0,
     now: () => nowMs,
-    sleep: async (ms) => {
-      nowMs += ms;
-    },
-    send: async (node, request) => {
+    sleep: (ms) => new Promise((resolve) => timers.push({ atMs: nowMs + Math.round(ms), resolve })),
+    send: async (node, request, order) => {
       onRequest(servers, node, request);
-      return servers[node as keyof Servers].answer(request);
+      return servers[node as keyof Servers].answer(request, order, nowMs);
     },
     onProgress: () => {},
     onSuspect: async (node) => void suspects.add(node),
     ...chosen,
   });
-  await comparison.run();
+  const ended = comparison.run().then(() => true);
+  while (!(await Promise.race([ended, setImmediate(false)]))) {
+    const next = timers.sort((one, other) => one.atMs - other.atMs).shift() ?? assert.fail("the comparison is stuck");
+    nowMs = next.atMs;
+    next.resolve(null);
+  }
   const { differences, omissions, selected, excluded, bytes } = comparison;
   const report = reportOf({ primary: "a", tables: 1, bytes, differences, not_compared: omissions }, chosen.standbys);
   const clears = (node: string, subject = orders) =>
@@ -136,7 +167,17 @@ async function compare(
   const found = differences
     .filter(({ relation }) => relation === null)
     .map(({ node, table, kind }) => `${node} ${table ?? "database"} ${kind}`);
-  return { ...report, found, suspects: [...suspects].sort(), clears, elapsedMs: nowMs };
+  const advice = adviceFor({ ...report, standbys: ["b", "c"] }).flat();
+  const commands = advice.filter((line) => line.startsWith("     ")).map((line) => line.trim());
+  return {
+    ...report,
+    advice: advice.join("\n"),
+    commands,
+    found,
+    suspects: [...suspects].sort(),
+    clears,
+    elapsedMs: nowMs,
+  };
 }
 
 test("different, missing and extra rows are counted, also beyond the end of the primary's file", async () => {
@@ -267,7 +308,10 @@ for (const [what, fault] of [
     const failingOn = (...nodes: Array<keyof Servers>) =>
       compare((servers) => nodes.map((node) => Object.assign(servers[node], fault)));
     const everywhere = await failingOn("a", "b", "c");
-    assert.deepEqual([everywhere.result, everywhere.suspects, everywhere.clears("b")], ["incomplete", [], false]);
+    assert.deepEqual([everywhere.result, everywhere.suspects, everywhere.clears("b")], ["different", [], false]);
+    const damage = everywhere.differences.map((one) => [one.kind, one.is_on_all_nodes, one.groups]);
+    assert.deepEqual([damage, everywhere.commands], [[["unreadable", true, [["a", "b", "c"]]]], []]);
+    assert.match(everywhere.advice, /^No compared node has a sound copy.*\n.*restore that data from a backup/);
     assert.deepEqual((await failingOn("a", "b")).suspects, ["a", "b"]);
     assert.deepEqual((await failingOn("b", "c")).suspects, ["b", "c"]);
   });
@@ -354,6 +398,145 @@ test("commits that a failover discards are no difference", async () => {
     },
   );
   assert.deepEqual([result, equal_nodes, not_compared[0]?.reason], ["incomplete", [], "the primary has changed"]);
+});
+
+/** Gives each page a request of its own, in each of five databases. */
+function enlarge(servers: Servers): void {
+  const databases = ["shop", "d2", "d3", "d4", "d5"];
+  for (const server of Object.values(servers)) Object.assign(server, { databases, bytesPerPage: 2 ** 28 });
+}
+
+test("a standby's lag adds to the time, however many databases and parts have to wait for it", async () => {
+  const lagMs = 5000;
+  const lagging = await compare(
+    (servers) => {
+      enlarge(servers);
+      servers.c.lagMs = lagMs;
+      for (let page = 0; page < pages; page += 8) servers.a.rows?.set(address(page, 1), "wrong");
+    },
+    undefined,
+    { patienceMs: 60_000 },
+  );
+  const counts = lagging.differences.map(({ different_rows }) => different_rows);
+  assert.deepEqual([counts, lagging.suspects, lagging.not_compared], [Array(10).fill(5), ["a"], []]);
+  // The list of databases, the hashes of single pages, and three rounds.
+  assert(lagging.elapsedMs < 6 * lagMs, String(lagging.elapsedMs));
+});
+
+test("standbys that agree stop at the same difference, also while their parts overlap", async () => {
+  const { differences, suspects } = await compare(
+    (servers) => {
+      enlarge(servers);
+      servers.c.lagMs = 3000;
+      for (let at = 0; at < 100 * pages; at++)
+        servers.a.rows?.set(address(at % pages, 2 + Math.floor(at / pages)), "extra");
+    },
+    undefined,
+    { patienceMs: 60_000 },
+  );
+  assert.deepEqual([suspects, differences.length], [["a"], 10]);
+  assert(differences.every(({ is_partial }) => is_partial));
+});
+
+test("a standby that stops while many parts wait for it is given up once, after one timeout", async () => {
+  const { equal_nodes, not_compared, differences, elapsedMs } = await compare(
+    (servers) => [enlarge(servers), servers.b.rows?.clear()],
+    ({ c }, _, { kind }) => {
+      if (kind === "digests") c.lagMs = 1e9;
+    },
+    { patienceMs: 60_000 },
+  );
+  assert.deepEqual([equal_nodes, not_compared.map(({ node, reason }) => `${node}: ${reason}`)], [[], ["c: it lags"]]);
+  assert.deepEqual(
+    differences.map(({ missing_rows }) => missing_rows),
+    Array(5).fill(pages),
+  );
+  assert(elapsedMs < 70_000, String(elapsedMs));
+});
+
+test("a table that the first pass cannot read is compared to its end while a standby lags", async () => {
+  let reads = 0;
+  const fail = (): Outcome | null => (reads++ === 0 ? { kind: "busy", message: "lock timeout" } : null);
+  const { found } = await compare(({ b, c }) => [
+    Object.assign(c, { fail, lagMs: 1000 }),
+    b.rows?.delete(address(39, 1)),
+  ]);
+  assert.deepEqual(found, ["b public.orders rows"]);
+});
+
+test("a change of the primary ends all parts that wait for a lagging standby", async () => {
+  const { result, not_compared, elapsedMs } = await compare(
+    (servers) => [enlarge(servers), servers.b.rows?.clear(), Object.assign(servers.c, { lagMs: 5000 })],
+    ({ a }, node, { kind }) => {
+      if (node === "b" && kind === "pages") a.epoch = "2";
+    },
+  );
+  assert.deepEqual([result, not_compared.map(({ reason }) => reason)], ["incomplete", ["the primary has changed"]]);
+  assert(elapsedMs < 20_000, String(elapsedMs));
+});
+
+const loseRow = (server: Server, page = 3) => server.rows?.delete(address(page, 1));
+const staleIndex = { index: { hash: "old", lsn: "0" } };
+const tornIndex = { indexFault: "invalid page", index: { hash: "", lsn: "0" } };
+const reclone = (...nodes: string[]) => [
+  ...nodes.map((node) => `pg_replica reinit ${node} --source primary --wait`),
+  "pg_replica compare",
+];
+const switchTo = (node: string) => `pg_replica switchover --candidate ${node}`;
+const reindex = "REINDEX INDEX public.orders_key;";
+const saveFirst = /^Do not query .* on the primary a\..*\n1\. Save their rows on the standbys first/;
+
+type Outcomes = ReadonlyArray<readonly [string, (servers: Servers) => unknown, string[], RegExp, string[]?]>;
+const outcomes: Outcomes = [
+  ["an outvoted standby", ({ c }) => loseRow(c), reclone("c"), saveFirst],
+  ["an outvoted primary", ({ a }) => loseRow(a), [switchTo("b"), ...reclone("a")], saveFirst],
+  ["a missing database", ({ b }) => Object.assign(b, { hasDatabase: false }), reclone("b"), saveFirst],
+  ["a missing table and its index", ({ b }) => Object.assign(b, { rows: null }), reclone("b"), saveFirst],
+  ["an unreadable page on the only standby", ({ b }) => b.torn.push(3), reclone("b"), saveFirst, ["b"]],
+  ["one sound node", ({ a, b }) => [a.torn.push(3), b.torn.push(3)], [switchTo("c"), ...reclone("a", "b")], saveFirst],
+  ["two nodes that disagree", ({ a }) => loseRow(a), [], /include c, .*\n3\. No majority/, ["b"]],
+  ["three nodes that disagree", ({ b, c }) => [loseRow(b), loseRow(c, 4)], [], /\n2\. No majority/],
+  ["a tie beside an unreadable node", ({ b, c }) => [loseRow(b), c.torn.push(9)], [], /No majority/],
+  [
+    "other damage on each node",
+    (all) => Object.values(all).map(({ torn }, at) => torn.push(at)),
+    [],
+    /chosen the best/,
+  ],
+  ["damage on all compared nodes", ({ a, b }) => [a.torn.push(3), b.torn.push(3)], [], /include c, /, ["b"]],
+  ["an index that differs", ({ b }) => Object.assign(b, staleIndex), [reindex], /In database "shop"/, ["b"]],
+  ["a damaged index", ({ a }) => Object.assign(a, tornIndex), [reindex], /^Rebuild/],
+  [
+    "an index damaged everywhere",
+    (all) => Object.values(all).map((one) => Object.assign(one, tornIndex)),
+    [reindex],
+    /^Rebuild/,
+  ],
+  [
+    "an index of a table that differs",
+    ({ a }) => [loseRow(a), Object.assign(a, staleIndex)],
+    [switchTo("b"), ...reclone("a")],
+    saveFirst,
+  ],
+];
+for (const [what, damage, expected, text, standbys = ["b", "c"]] of outcomes) {
+  test(`the advice for ${what} deletes no copy on a guess`, async () => {
+    const { commands, advice } = await compare(damage, undefined, { standbys });
+    assert.deepEqual(commands, expected);
+    assert.match(advice, text);
+  });
+}
+
+test("an extension's index is checked for damage, and an older library's refusal is none", async () => {
+  const withFaults = (b: string, c: string) =>
+    compare((servers) => {
+      for (const server of Object.values(servers)) server.indexKind = "other-method";
+      [servers.b.indexFault, servers.c.indexFault] = [b, c];
+    });
+  const old = await withFaults("the index's access method has no mask", "");
+  assert.deepEqual([old.result, old.not_compared.map(({ table }) => table)], ["equal", ["public.orders_key"]]);
+  const mixed = await withFaults("the index's access method has no mask", "invalid page");
+  assert.deepEqual([mixed.suspects, mixed.commands], [["c"], [reindex]]);
 });
 
 test("the rate limit spreads the reads", async () => {

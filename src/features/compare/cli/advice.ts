@@ -1,0 +1,131 @@
+/** What to do about the differences that a comparison has found ("If nodes differ" in docs/operating/compare.md). No I/O. */
+
+import { isSameSubject } from "../state/record.js";
+import type { ReportedDifference } from "./tally.js";
+
+export interface Situation {
+  readonly primary: string;
+  readonly differences: readonly ReportedDifference[];
+  /** All standbys, including those that were not compared. */
+  readonly standbys: readonly string[];
+}
+
+const seeManual = (heading: string) => `See "${heading}" in docs/operating/compare.md.`;
+const distinct = (items: readonly string[]) => [...new Set(items)].sort();
+
+/** Returns paragraphs of lines. A line that is indented by five spaces is a command. */
+export function adviceFor(situation: Situation): string[][] {
+  const { differences } = situation;
+  const inData = differences.filter((difference) => !isRebuildable(difference));
+  // REINDEX reads the table on the primary, so the table must be right first.
+  const indexes = differences.filter((one) => isRebuildable(one) && !inData.some((other) => isSameSubject(one, other)));
+  return [
+    rebuildAdvice(indexes),
+    replaceAdvice(situation, differences.filter(isDisputedData)),
+    restoreAdvice(
+      situation,
+      inData.filter(({ is_on_all_nodes }) => is_on_all_nodes),
+    ),
+  ].filter((lines) => lines.length > 0);
+}
+
+/** True if some nodes may have rows that a query on the primary could overwrite. */
+export function isDisputedData(difference: ReportedDifference): boolean {
+  return !isRebuildable(difference) && !difference.is_on_all_nodes;
+}
+
+/** An index that is missing or extra is a difference of the catalogs, which REINDEX does not repair. */
+function isRebuildable({ is_index, kind }: ReportedDifference): boolean {
+  return is_index && kind !== "missing" && kind !== "extra";
+}
+
+function command(text: string): string {
+  return `     ${text}`;
+}
+
+function rebuildAdvice(indexes: readonly ReportedDifference[]): string[] {
+  if (indexes.length === 0) return [];
+  const placeOf = ({ database }: ReportedDifference) =>
+    database === null ? "In any database:" : `In database "${database}":`;
+  return [
+    "Rebuild these indexes on the primary, which replaces them on all nodes, and then compare again.",
+    "REINDEX blocks the use of the table meanwhile, unless you write REINDEX INDEX CONCURRENTLY.",
+    ...distinct(indexes.map(placeOf)).flatMap((place) => {
+      const names = indexes.flatMap((index) => (placeOf(index) === place ? (index.relation ?? []) : []));
+      return [`   ${place}`, ...distinct(names).map((name) => command(`REINDEX INDEX ${name};`))];
+    }),
+  ];
+}
+
+function replaceAdvice(situation: Situation, disputed: readonly ReportedDifference[]): string[] {
+  if (disputed.length === 0) return [];
+  const { primary } = situation;
+  const suspects = distinct(disputed.flatMap((difference) => difference.suspects));
+  const source = chooseSource(situation, disputed);
+  const guesses = disputed.filter((difference) => isGuess(difference, disputed));
+  const steps = [["Save their rows on the standbys first, for example with pg_dump --table."]];
+  if (guesses.length > 0) {
+    steps.push(...furtherComparison(situation, guesses).map((line) => [line]), [
+      "No majority shows which node is right, so re-clone none until you have decided that from the rows.",
+      `   ${seeManual("Without a majority")}`,
+    ]);
+  } else if (source === undefined) {
+    steps.push([
+      "No node is known to be right in everything, so re-clone none until you have chosen the best.",
+      `   ${seeManual("Without a majority")}`,
+    ]);
+  } else {
+    if (source !== primary) {
+      steps.push([
+        `Make a sound node the primary, and then save the rows on ${primary} too:`,
+        command(`pg_replica switchover --candidate ${source}`),
+      ]);
+    }
+    steps.push([
+      "If the rows confirm that the suspects are wrong, replace their data:",
+      ...suspects.map((node) => command(`pg_replica reinit ${node} --source primary --wait`)),
+      command("pg_replica compare"),
+      `   Otherwise re-clone no node. ${seeManual("Without a majority")}`,
+    ]);
+  }
+  return [
+    `Do not query or vacuum the tables that differ on the primary ${primary}. That can overwrite the standbys' copies.`,
+    ...steps.flatMap(([first, ...rest], index) => [`${index + 1}. ${first}`, ...rest]),
+  ];
+}
+
+/** True if the suspects were chosen only because they differ from the primary. A node with an error has no vote. */
+function isGuess(difference: ReportedDifference, all: readonly ReportedDifference[]): boolean {
+  const failing = all
+    .filter((other) => isSameSubject(other, difference) && other.relation === difference.relation)
+    .flatMap(({ node, error }) => (error === null ? [] : node));
+  const voters = difference.groups.flat().filter((node) => !failing.includes(node));
+  const trusted = voters.filter((node) => !difference.suspects.includes(node));
+  return trusted.length < voters.length && 2 * trusted.length <= voters.length;
+}
+
+/** Returns the node whose data should replace the suspects'. A switchover is refused if its candidate has any record. */
+function chooseSource({ primary, standbys, differences }: Situation, disputed: readonly ReportedDifference[]) {
+  if (!disputed.some(({ suspects }) => suspects.includes(primary))) return primary;
+  return standbys.find(
+    (node) =>
+      disputed.every(({ groups }) => groups.flat().includes(node)) &&
+      differences.every(({ suspects }) => !suspects.includes(node)),
+  );
+}
+
+/** Names the standbys that took no part in one of these results, and so could change it. */
+function furtherComparison({ standbys }: Situation, differences: readonly ReportedDifference[]): string[] {
+  const absent = standbys.filter((node) => differences.some(({ groups }) => !groups.flat().includes(node)));
+  return absent.length === 0 ? [] : [`Compare again, and include ${absent.join(", ")}, which may have a sound copy.`];
+}
+
+function restoreAdvice(situation: Situation, damaged: readonly ReportedDifference[]): string[] {
+  if (damaged.length === 0) return [];
+  return [
+    "No compared node has a sound copy of what is marked DAMAGED, so a switchover or a re-clone would not repair it.",
+    ...furtherComparison(situation, damaged),
+    'Unless the error names a cause that you can correct, restore that data from a backup with "pg_replica restore --into".',
+    seeManual("Damage on all nodes"),
+  ];
+}
