@@ -2,7 +2,7 @@
 # Turns the postgres image into pg_replica's: install.sh DIRECTORY_WITH_THE_DEB
 set -eu
 here=$(dirname "$0")
-programs="tini libnss-wrapper pgbackrest pgbouncer haproxy ca-certificates"
+programs="tini libnss-wrapper pgbackrest pgbouncer haproxy iproute2 ca-certificates"
 apt-get update
 # shellcheck disable=SC2086
 DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends $programs "$1"/*.deb

@@ -15,6 +15,7 @@ License: PostgreSQL AND MIT AND ISC AND Apache-2.0
 AutoProv: no
 Provides: bundled(nodejs) = @NODE_VERSION@
 Requires: postgresql@MAJOR@-server, glibc >= @GLIBC@, libgcc, libstdc++, openssl, util-linux@MORE_DEPENDS@
+Recommends: iproute
 Requires(post): /usr/sbin/update-alternatives
 Requires(preun): /usr/sbin/update-alternatives
 

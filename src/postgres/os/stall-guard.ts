@@ -1,7 +1,15 @@
 /** Kills a program, with its descendants, when it has made no progress for too long (docs/reference/time-limits.md). */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Activity, hasAdvanced } from "../../control/server/activity.js";
-import { descendantsOf, processTable, storageWaitsOf, sum, totalBytesOf } from "./process-activity.js";
+import { type Activity, hasAdvanced, leastWorkBytes } from "../../control/server/activity.js";
+import { NetworkActivity } from "./network-activity.js";
+import {
+  descendantsOf,
+  type ProcessEntry,
+  processTable,
+  storageWaitsOf,
+  sum,
+  totalBytesOf,
+} from "./process-activity.js";
 import { startTimeOf } from "./processes.js";
 
 export interface StallOptions {
@@ -40,6 +48,8 @@ export class StallGuard {
   /** Counts polls instead of time, so that a suspended job or machine does not use up the limit. */
   #idlePolls = 0;
   #mark: Activity = { bytes: 0, storageWaits: null };
+  readonly #network = new NetworkActivity();
+  #networkMark = 0;
   #remoteMark: string | null = null;
   #killed: Promise<void> | null = null;
 
@@ -70,21 +80,34 @@ export class StallGuard {
 
   async #poll(): Promise<void> {
     this.#idlePolls += 1;
-    if (this.#hasWorked() || (await this.#hasWorkedRemotely())) this.advanced();
+    const tree = this.#tree();
+    if (this.#hasWorked(tree) || (await this.#hasUsedNetwork(tree)) || (await this.#hasWorkedRemotely()))
+      this.advanced();
     if (this.#isOver) return;
     if (this.#idlePolls * this.#pollIntervalMs < this.#limitMs) this.#schedule();
     else this.#killed = this.#kill();
   }
 
-  #hasWorked(): boolean {
+  #tree(): ProcessEntry[] {
     const table = processTable();
     const children = this.#options.ignoresChildren?.() ? [] : descendantsOf(table, this.#pid);
-    const tree = [...table.filter(({ pid }) => pid === this.#pid), ...children];
+    return [...table.filter(({ pid }) => pid === this.#pid), ...children];
+  }
+
+  #hasWorked(tree: readonly ProcessEntry[]): boolean {
     const now = { bytes: sum(tree.map(({ pid }) => totalBytesOf(pid))), storageWaits: storageWaitsOf(tree) };
     // The sum falls when a process leaves the tree.
     const hasWorked = hasAdvanced(this.#mark, now) || now.bytes < this.#mark.bytes;
     if (hasWorked) this.#mark = now;
     return hasWorked;
+  }
+
+  async #hasUsedNetwork(tree: readonly ProcessEntry[]): Promise<boolean> {
+    await this.#network.sample(tree.map(({ pid }) => pid));
+    const bytes = this.#network.bytesOf();
+    if (bytes - this.#networkMark < leastWorkBytes) return false;
+    this.#networkMark = bytes;
+    return true;
   }
 
   async #hasWorkedRemotely(): Promise<boolean> {

@@ -1,13 +1,17 @@
 /** Observes a server that is shutting down. It accepts no connections then, and the extension's workers have exited. */
+import { statSync } from "node:fs";
+import { join } from "node:path";
 import type { Activity } from "../../control/server/activity.js";
 import type { ServerProcess, ShutdownProgress } from "../../control/server/shutdown-watch.js";
 import { readControlFile } from "../formats/control-file.js";
+import { NetworkActivity } from "../os/network-activity.js";
 import {
   descendantsOf,
   ownBytesOf,
   type ProcessEntry,
   processTable,
   storageWaitsOf,
+  sum,
   waitsOf,
 } from "../os/process-activity.js";
 import { titleOf } from "../os/processes.js";
@@ -24,7 +28,9 @@ export function readShutdownProgress(pgdata: string, postmasterPid: number): Shu
   // pg_control shows neither a standby's restartpoint nor a checkpoint that began before the shutdown.
   const mayPoll = checkpoint !== "running" && children.some(({ named }) => ["walsender", "other"].includes(named.kind));
   const processes = children.map(({ entry, named }): ServerProcess => {
-    return { pid: entry.pid, isAsleep: entry.state === "S", ...named, ...workOf(entry, named, table, mayPoll) };
+    const work =
+      named.kind === "archiver" ? archiverWork(pgdata, entry, table) : workOf(entry, named.kind, named.title, mayPoll);
+    return { pid: entry.pid, isAsleep: entry.state === "S", ...named, ...work };
   });
   return { checkpoint, processes };
 }
@@ -45,12 +51,9 @@ export function parseTitle(line: string): Named | null {
   return { kind: "walsender", title, sentLsn: / streaming ([0-9A-F]+\/[0-9A-F]+)$/.exec(title)?.[1] ?? null };
 }
 
-function workOf(
-  entry: ProcessEntry,
-  { kind, title }: Named,
-  table: readonly ProcessEntry[],
-  mayPoll: boolean,
-): Activity & Pick<ServerProcess, "step"> {
+type Work = Activity & Pick<ServerProcess, "step">;
+
+function workOf(entry: ProcessEntry, kind: Exclude<Named["kind"], "archiver">, title: string, mayPoll: boolean): Work {
   switch (kind) {
     case "other":
       // There can be thousands, nearly all asleep. One that is removing many files cannot be interrupted.
@@ -63,25 +66,37 @@ function workOf(
       const storageWaits = mayPoll ? storageWaitsOf([entry]) : waitsOf([entry]);
       return { step: title, bytes: ownBytesOf(entry.pid), storageWaits };
     }
-    case "archiver": {
-      // An archive_library runs in the archiver itself.
-      const command = descendantsOf(table, entry.pid);
-      const workers = command.length > 0 ? command : [entry];
-      const step = `${title} ${command[0]?.pid ?? ""}`;
-      return { step, bytes: archivedBytes(step, workers), storageWaits: storageWaitsOf(workers) };
-    }
   }
 }
 
-/** The most that each program of the running archive command has moved. */
-let peaks = { step: "", bytes: new Map<string, number>() };
+const networkSampleEveryMs = 500;
 
-/** Each stage of a command counts. A script that polls or retries moves bytes forever, but no attempt gets further. */
-function archivedBytes(step: string, workers: readonly ProcessEntry[]): number {
-  if (peaks.step !== step) peaks = { step, bytes: new Map() };
+/** The work on the archiver's current file. `peaks` has the most that each program has moved. */
+let current = { step: "", peaks: new Map<string, number>(), network: new NetworkActivity() };
+let nextNetworkSampleAtMs = 0;
+
+/**
+ * Each stage of a command counts. A script that polls or retries moves bytes forever, but no attempt gets further. The same
+ * holds for the archiver, which tries a failing command three times.
+ */
+function archiverWork(pgdata: string, archiver: ProcessEntry, table: readonly ProcessEntry[]): Work {
+  // The archiver renames a status file after each success. Its title would not do, because update_process_title may be off.
+  const step = String(statSync(join(pgdata, "pg_wal/archive_status"), { throwIfNoEntry: false })?.mtimeMs);
+  if (current.step !== step) current = { step, peaks: new Map(), network: new NetworkActivity() };
+  const { peaks, network } = current;
+  const command = descendantsOf(table, archiver.pid);
+  // An archive_library runs in the archiver itself.
+  const workers = [archiver, ...command];
   for (const { pid } of workers) {
     const program = titleOf(pid).split(/[ \0]/)[0] ?? "";
-    peaks.bytes.set(program, Math.max(peaks.bytes.get(program) ?? 0, ownBytesOf(pid)));
+    peaks.set(program, Math.max(peaks.get(program) ?? 0, ownBytesOf(pid) + network.bytesOf(pid)));
   }
-  return [...peaks.bytes.values()].reduce((sum, bytes) => sum + bytes, 0);
+  // A later call sees the result, so that the agent never waits for it.
+  if (performance.now() >= nextNetworkSampleAtMs) {
+    nextNetworkSampleAtMs = Number.POSITIVE_INFINITY;
+    void network.sample(workers.map(({ pid }) => pid)).finally(() => {
+      nextNetworkSampleAtMs = performance.now() + networkSampleEveryMs;
+    });
+  }
+  return { step, bytes: sum([...peaks.values()]), storageWaits: storageWaitsOf(workers) };
 }

@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
 import { writtenPages } from "../../../../src/postgres/os/process-activity.js";
 import { startTimeOf } from "../../../../src/postgres/os/processes.js";
@@ -35,6 +37,28 @@ test("a program outlasts the limit while it prints, copies silently or is served
     outputs.map((lines) => lines.at(-1)),
     ["done", "done", "done"],
   );
+});
+
+test("traffic that /proc/PID/io does not count is progress, but a trickle or a silent connection is not", async (t) => {
+  const server = createServer((socket) => socket.on("error", () => undefined).pipe(socket)).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => server.close());
+  // Python uses send() and recv(), as libssh2 does.
+  const exchange = (bytes: number, rounds: number) =>
+    shell(`exec python3 -c "
+import socket, time
+peer = socket.create_connection(('127.0.0.1', ${(server.address() as AddressInfo).port}))
+for _ in range(${rounds}):
+    peer.sendall(bytes(${bytes}))
+    if ${bytes}: peer.recv(${bytes}, socket.MSG_WAITALL)
+    time.sleep(0.4)
+print('done')"`);
+  const [lines] = await Promise.all([
+    exchange(50_000, 12),
+    assert.rejects(exchange(50, 1000), /without progress/),
+    assert.rejects(exchange(0, 1000), /without progress/),
+  ]);
+  assert.deepEqual(lines, ["done"]);
 });
 
 test("an unchanged remote position and the work of ignored children are not progress", async () => {
