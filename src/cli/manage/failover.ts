@@ -24,6 +24,7 @@ import { type AgentClient, memberNamed, readInformedView, readLaterView, readVie
 import { dryRun } from "../client/preflight.js";
 import { propose } from "../client/propose.js";
 import { CliError, exitCodes } from "../errors.js";
+import { printable } from "../output/formats.js";
 import { electionProgress, switchoverProgress } from "../output/switchover-progress.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { moveStandbyLeader } from "../standby/role.js";
@@ -48,6 +49,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   const planned = options.kind === "switchover";
   const what = `${options.kind} from ${before.primary ?? "no primary"} to ${options.candidate ?? "the most advanced standby"}${options.allowDataLoss ? ", accepting the loss of data" : ""}`;
   warnOfSlots(before, options.candidate, terminal);
+  warnOfArchiving(before, options.candidate, terminal);
   if (planned) warnOfSlowPrimary(before, terminal);
   if (planned) await warnOfUnloggedData(agent, terminal);
   const place = ` (in cluster ${before.clusterId ?? "?"})`;
@@ -87,6 +89,18 @@ export function warnOfSlots(view: NodeView, candidate: string | null, terminal: 
   terminal.note(
     `these replication slots of ${view.primary} will not move to the new primary and must be recreated: ${left}`,
   );
+}
+
+/** A standby does not archive, so the fault has had no effect yet. A null `candidate` means any standby. */
+export function warnOfArchiving(view: NodeView, candidate: string | null, terminal: Terminal): void {
+  const faults = ["repository", "archive_command", "environment"];
+  for (const { name, role, findings = [] } of view.members) {
+    if (candidate === null ? role !== "standby" : name !== candidate) continue;
+    const fault = findings.find(({ check, subject }) => check === "backup" && faults.includes(subject));
+    if (fault === undefined) continue;
+    const effect = `if ${name} becomes the primary, WAL archiving and backups may stop`;
+    terminal.note(printable(`warning: ${effect}: ${fault.problem}. ${fault.fix}`));
+  }
 }
 
 /** Describes the primary's slots that its successor lacks. A null `candidate` means any standby. */

@@ -18,7 +18,7 @@ import { rethrowForCli } from "../operations/errors.js";
 import { printReport } from "../operations/progress.js";
 import { localContext, runOperation } from "../operations/run.js";
 import { isAgreed, type Terminal } from "../output/terminal.js";
-import { warnOfSlots } from "./failover.js";
+import { warnOfArchiving, warnOfSlots } from "./failover.js";
 import { planRestart, type RestartOptions } from "./restart-plan.js";
 import { warnOfUnloggedData } from "./unlogged.js";
 
@@ -46,6 +46,7 @@ export async function runRestart(agent: AgentClient, options: RestartOptions, te
   if (switchover !== null) {
     await preflight(agent, { target: switchover.to }, terminal);
     warnOfSlots(view, switchover.to, terminal);
+    warnOfArchiving(view, switchover.to, terminal);
     await warnOfUnloggedData(agent, terminal);
   }
   const changes = plan.steps.filter(({ action }) => action === "restart" || action === "switchover");
