@@ -13,6 +13,8 @@ pg_replica_backup_repo: ""
 pg_replica_backup_options: []
 pg_replica_backup_passphrase: ""
 pg_replica_backup_secrets: ""
+pg_replica_backup_ssh_key: ""
+pg_replica_backup_known_hosts: ""
 pg_replica_virtual_ip: ""
 pg_replica_postgres_exporter: false
 pg_replica_proxy_token_options: []

@@ -66,6 +66,14 @@ argument_specs:
         description: The text of the file for --options-file, which has the keys for S3 or Azure.
         type: str
         default: ""
+      pg_replica_backup_ssh_key:
+        description: The text of the private key with which the data nodes log in to an SFTP repository.
+        type: str
+        default: ""
+      pg_replica_backup_known_hosts:
+        description: The SFTP server's public keys, as ssh-keyscan prints them.
+        type: str
+        default: ""
       pg_replica_virtual_ip:
         description: A free IPv4 address in the data nodes' network, which the primary takes.
         type: str

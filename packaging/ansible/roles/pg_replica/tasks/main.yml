@@ -47,6 +47,10 @@
   ansible.builtin.import_tasks: virtual-ip-hook.yml
   when: pg_replica_has_hook and not pg_replica_lacks_packages
 
+- name: Install the keys for an SFTP repository
+  ansible.builtin.import_tasks: backup-ssh.yml
+  when: pg_replica_sftp_options | length > 0 and pg_replica_is_data_node and not pg_replica_lacks_packages
+
 # This starts a stopped node. Without --yes, setup refuses a new address or port, which would restart all nodes at once.
 # If only its final checks fail, the node is running, and the new configuration or backup settings may be the cure.
 - name: Repeat setup on the existing nodes
@@ -134,7 +138,7 @@
 
 - name: Set up the backups
   pg_replica_command:
-    arguments: "{{ ['backup', 'setup', '--yes', '--format=json', '--repo=' ~ pg_replica_backup_repo] + pg_replica_backup_options }}"
+    arguments: "{{ ['backup', 'setup', '--yes', '--format=json', '--repo=' ~ pg_replica_backup_repo] + pg_replica_sftp_options + pg_replica_backup_options }}"
     secret_files:
       --passphrase-file: "{{ pg_replica_backup_passphrase }}"
       --options-file: "{{ pg_replica_backup_secrets }}"

@@ -46,6 +46,11 @@ pg_replica_exporter_needs_query: "{{ pg_replica_exporter_version.stdout | regex_
 pg_replica_psql:
   [runuser, -u, postgres, --, psql, -XwAt, --set=ON_ERROR_STOP=1, "--port={{ pg_replica_finished.port }}"]
 
+pg_replica_sftp_directory: /etc/pg_replica-sftp
+pg_replica_sftp_options: >-
+  {{ (['--option=repo1-sftp-private-key-file=' ~ pg_replica_sftp_directory ~ '/key'] if pg_replica_backup_ssh_key else [])
+     + (['--option=repo1-sftp-known-host=' ~ pg_replica_sftp_directory ~ '/known_hosts'] if pg_replica_backup_known_hosts else []) }}
+
 pg_replica_hook: /usr/local/sbin/pg_replica-vip
 pg_replica_wants_hook: "{{ pg_replica_virtual_ip | length > 0 }}"
 pg_replica_has_hook: "{{ pg_replica_wants_hook and pg_replica_is_data_node }}"
