@@ -91,7 +91,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
   // Features
   [
     /^src\/features\/backups\//,
-    "backups/managed backups/repository backups/recovery backups/restore backups/rebuild backups",
+    "backups/managed backups/repository backups/recovery backups/restore backups/rebuild backups/distant backups",
   ],
   [
     /^src\/features\/restore\/|\/generation\//,

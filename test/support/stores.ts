@@ -70,6 +70,7 @@ export function createCertificate(directory: string): { certificate: string; tls
 }
 
 export interface SftpStore extends Store {
+  readonly port: number;
   /** Makes the clients know the server by one of the keys, or by none. */
   knowHostBy(key: "host" | "stranger" | null): void;
   /** Makes the server accept only this key. The clients have "client". */
@@ -109,6 +110,7 @@ export async function startSftp(directory: string): Promise<SftpStore> {
     "PerSourcePenalties no",
   );
   const store: SftpStore = {
+    port,
     service: new Service(port, [sshd, "-D", "-e", "-f", config]),
     repository: [
       ...["--repo", `sftp://${osUser}@${host}:${port}${file("sftp")}`],

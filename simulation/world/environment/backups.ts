@@ -50,12 +50,12 @@ export function modelBackups(cluster: Cluster, process: AgentProcess): BackupAcc
     install: () => process.call(1, "write pgbackrest.conf", () => undefined),
     archiver: async () => ({ command: archiveCommand("main"), archivedAtMs: null }),
     check: async () => [],
-    sync: () =>
-      process.call(5, "record the timeline", () => {
-        requirePrimary();
-        const range = backups.some((backup) => contains(host, backup)) ? { fromMs: 0, untilMs: clock.wallMs() } : null;
-        return { range, findings: [] };
-      }),
+    async sync(_request, _signal, onRecorded) {
+      await process.call(5, "record the timeline", requirePrimary);
+      const range = backups.some((backup) => contains(host, backup)) ? { fromMs: 0, untilMs: clock.wallMs() } : null;
+      onRecorded();
+      return { range, findings: [] };
+    },
     async backup({ kind, name }, { signal }) {
       const earlier = backups.findLast((backup) => backup.job === name && contains(host, backup));
       if (earlier !== undefined) return earlier.result;

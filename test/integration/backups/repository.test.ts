@@ -114,6 +114,19 @@ scenario("backup setup takes a backup if the repository in use has been emptied"
   assert.match(await succeed(cluster, "a", ...setup), /took full backup/);
 });
 
+scenario("the plan for another repository says which times are lost, and how to reach them", async (cluster) => {
+  const { out, err } = await pgReplica(cluster, "a", ...setup, "--stanza", "next", "--dry-run");
+  assert.match(
+    out + err,
+    /stop using stanza "main", after which "restore --to" cannot reach the times that only it holds/,
+  );
+  const former = ["--repo", repository, "--bindir", cluster.bindir, "--dry-run"];
+  assert.match(
+    await succeed(cluster, "a", "restore", "--into", join(directory, "former"), ...former),
+    /restore backup/,
+  );
+});
+
 scenario("a backup names a database that was copied during it from a template that then changed", async (cluster) => {
   const checkpoint = async () =>
     JSON.stringify(await ask(cluster, "a", "SELECT redo_lsn FROM pg_control_checkpoint()"));

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { readFileSync, rmSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -141,4 +141,31 @@ scenario("the cluster is restored from SFTP to a time after a failover in an out
   const { primary, time } = await failOverInOutage(cluster, sftp);
   await succeed(cluster, primary, "restore", "--to", time, "--yes");
   assert.deepEqual(await rowsEverywhere(cluster), [1, 2]);
+});
+
+scenario("the primary saves its listings of an SFTP archive", async () => {
+  const names = () => readdirSync(join(directory, "sftp/archive"), { recursive: true, encoding: "utf8" });
+  await waitFor("the file", () => names().some((name) => name.endsWith("/pg_replica.listings")), 60_000, 500);
+});
+
+scenario("a switchover warns of a candidate that cannot use the repository", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const candidate = cluster.nodes.find(({ name }) => name !== primary) ?? assert.fail();
+  // This node's pgBackRest cannot find a key.
+  const broken = join(directory, "broken");
+  mkdirSync(broken);
+  const script = `#!/bin/sh\nPGBACKREST_REPO1_SFTP_PRIVATE_KEY_FILE=/nonexistent PATH='${newerPath}' exec pgbackrest "$@"\n`;
+  writeFileSync(join(broken, "pgbackrest"), script, { mode: 0o755 });
+  await candidate.stopHost();
+  process.env.PATH = [broken, newerPath].join(delimiter);
+  candidate.startHost();
+  process.env.PATH = newerPath;
+  const expected = new RegExp(
+    `if ${candidate.name} becomes the primary, WAL archiving .* may stop: cannot use the backup repository`,
+  );
+  const warns = async () => {
+    const { err } = await pgReplica(cluster, primary, "switchover", "--candidate", candidate.name, "--dry-run");
+    return expected.test(err) || err;
+  };
+  await waitFor("the warning", warns, 120_000, 2000);
 });

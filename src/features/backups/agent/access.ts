@@ -33,8 +33,15 @@ export interface BackupAccess {
   archiver(): Promise<{ readonly command: string; readonly archivedAtMs: Millis | null }>;
   /** Rejects unless this node could archive to the repository. */
   check(signal: AbortSignal): Promise<Finding[]>;
-  /** For the primary: records its timeline and the configuration, and returns what can be restored. */
-  sync(request: SyncRequest, signal: AbortSignal): Promise<{ range: Range | null; findings: Finding[] }>;
+  /**
+   * For the primary: records its timeline and the configuration, and returns what can be restored.
+   * @param onRecorded called between the two, when a backup can begin
+   */
+  sync(
+    request: SyncRequest,
+    signal: AbortSignal,
+    onRecorded: () => void,
+  ): Promise<{ range: Range | null; findings: Finding[] }>;
   /** Returns the backup of an earlier attempt with the same `name`, if that can be used. */
   backup(request: { readonly kind: BackupKind; readonly name: string }, run: JobRun): Promise<JobResult>;
   verify(request: { readonly directory: string | null }, run: JobRun): Promise<JobResult>;
@@ -83,6 +90,8 @@ export interface Listing {
 export interface Survey extends Listing {
   /** The number of backups that pg_replica did not take. */
   readonly foreign: number;
+  /** Why this node will work badly with the repository. Absent before 0.9.0. */
+  readonly cautions?: readonly string[];
 }
 
 export interface BackupQueries {

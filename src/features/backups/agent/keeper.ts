@@ -23,7 +23,7 @@ export interface KeeperContext extends Omit<JobContext, "ownToken"> {
 
 const pollIntervalMs = 10_000;
 const visitEveryMs = 3_600_000;
-/** The minimum interval between visits for `doctor`. Each lists the whole archive, and a script may repeat `doctor`. */
+/** The minimum interval between visits for `doctor`. Each lists the archive, and a script may repeat `doctor`. */
 const recheckAfterMs = 10_000;
 /** After a longer visit, `doctor` causes no other until `slowRestFactor` times as long has passed. */
 const slowVisitMs = 20_000;
@@ -47,6 +47,8 @@ export class BackupKeeper {
   #recentUntilMs = Number.NEGATIVE_INFINITY;
   #retryMs = firstRetryMs;
   #visit: { readonly token: Token | null; readonly version: number; readonly stop: AbortController } | null = null;
+  /** True while a visit is only searching for gaps, which can take minutes on a distant repository. */
+  #isSearching = false;
   #isExpiryDue = false;
   #problem: Finding | null = null;
   /** From the last visit that succeeded. */
@@ -107,9 +109,11 @@ export class BackupKeeper {
     if (this.#visit === null && (reason !== this.#visitedFor || clock.now() >= this.#visitAtMs)) {
       void this.#visitRepository(access, backups, token, reason);
     }
-    // Start no backup before the visit has ended. A backup needs this version's stanza, and its timeline must be on
-    // record.
-    if (this.#visit !== null || backups.version !== this.#installedVersion || this.#archiver === null) return;
+    // A backup needs this version's stanza, and its timeline must be on record. The schedule also needs to know of
+    // gaps, so it waits for the whole visit.
+    const isRecorded = this.#isSearching && backups.job !== undefined && !this.#visit?.stop.signal.aborted;
+    if ((this.#visit !== null && !isRecorded) || backups.version !== this.#installedVersion || this.#archiver === null)
+      return;
     this.#jobs ??= new BackupJobs({ ...this.#context, ownToken: () => this.#ownToken() }, access, (result) => {
       this.#isExpiryDue ||= result.kind === "full";
       this.#visitAtMs = 0;
@@ -188,6 +192,7 @@ export class BackupKeeper {
       this.#retryMs = Math.min(2 * this.#retryMs, longestRetryMs);
     }
     this.#visit = null;
+    this.#isSearching = false;
     this.poll();
   }
 
@@ -220,12 +225,18 @@ export class BackupKeeper {
     };
     const record = (range: Range | null) =>
       submit({ type: "recordBackupRange", token, after: lastBackup?.label ?? "", range });
-    const { range, findings } = await access.sync(request, signal).catch(async (error: { code?: unknown }) => {
-      // Clear the recorded range if the repository has answered, but lacks this cluster's backups.
-      if (error.code === "bad-repository" && state.backups?.range) await record(null);
-      throw error;
-    });
-    if (expires) this.#isExpiryDue = false;
+    const onRecorded = () => {
+      // A full backup that ends during the search makes an expiry due again.
+      if (expires) this.#isExpiryDue = false;
+      this.#isSearching = true;
+    };
+    const { range, findings } = await access
+      .sync(request, signal, onRecorded)
+      .catch(async (error: { code?: unknown }) => {
+        // Clear the recorded range if the repository has answered, but lacks this cluster's backups.
+        if (error.code === "bad-repository" && state.backups?.range) await record(null);
+        throw error;
+      });
     if (!(await record(range)).ok) this.#visitAtMs = clock.now() + firstRetryMs;
     return findings;
   }

@@ -5,10 +5,9 @@ import { formatBytes, formatted, parseFormat, prettyTable, printable } from "../
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { becomeServerUser } from "../../../cli/setup/host.js";
 import type { Listing } from "../agent/access.js";
-import { listContents } from "../state/listing.js";
 import { describeRunning, describeVerification } from "../state/view.js";
 import { withRepository } from "../tasks/archive-files.js";
-import { readContents } from "../tasks/contents.js";
+import { listingOf, readContents } from "../tasks/contents.js";
 import { requireAnswer } from "../tasks/pgbackrest.js";
 import { untilAnswered } from "./ask.js";
 import { backupView } from "./jobs.js";
@@ -34,11 +33,10 @@ export async function runList(flags: TargetFlags & RepositoryFlags, terminal: Te
     settings === null
       ? await askCluster(flags)
       : {
-          listing: listContents(
-            await withRepository(settings, "/", (repository) =>
-              requireAnswer(repository).then(() => readContents(repository)),
-            ),
-          ),
+          listing: await withRepository(settings, "/", async (repository) => {
+            await requireAnswer(repository);
+            return listingOf(await readContents(repository));
+          }),
           location: settings.location,
           status: [],
         };

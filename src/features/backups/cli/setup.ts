@@ -5,6 +5,7 @@ import { type AgentClient, readInformedView } from "../../../cli/client/agent-cl
 import { CliError, exitCodes } from "../../../cli/errors.js";
 import { runRestart } from "../../../cli/manage/restart.js";
 import { agentOf, type ChangeFlags, changeOf } from "../../../cli/options/options.js";
+import { printable } from "../../../cli/output/formats.js";
 import { isAgreed, type Terminal } from "../../../cli/output/terminal.js";
 import { isAgentAlive } from "../../../control/api/outlook.js";
 import type { NodeView } from "../../../control/view/node-view.js";
@@ -19,6 +20,7 @@ import {
   withOwnCommand,
   withoutOwnCommand,
 } from "../state/shell-commands.js";
+import type { BackupsView } from "../state/view-types.js";
 import { requireApplied } from "./applied.js";
 import { untilAnswered } from "./ask.js";
 import { takeFirstBackup } from "./jobs.js";
@@ -62,7 +64,7 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
     throw new CliError("has-archive", `node "${overriding[0]}" has archive parameters of its own`, hint);
   }
   const preview = await untilAnswered(() => agent.call("configChange", { patch, dry_run: true }));
-  const survey = await surveyOn(agent, settings, nodes);
+  const survey = await surveyOn(agent, settings, nodes, terminal);
   const before = view.backups?.lastBackup?.label;
   const hasBackup = isInUse && view.backups?.recoverable !== null && (survey === null || canRestore(survey, before));
   const changed =
@@ -73,6 +75,7 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
 
   const changes = [
     `keep backups and WAL in ${settings.location}`,
+    ...(isInUse || view.backups === undefined ? [] : [fateOfPresentRepository(view.backups, settings)]),
     ...(isInUse || survey === null ? [] : fateOfBackups(survey, document.backup?.keep)),
     ...absent.map((node) => `give ${node} the settings when it returns, without trying them there`),
     ...(replaced.length > 0 ? [`stop the present archiving on ${replaced.join(", ")}`] : []),
@@ -111,6 +114,7 @@ async function surveyOn(
   agent: AgentClient,
   settings: RepositorySettings,
   nodes: readonly string[],
+  terminal: Terminal,
 ): Promise<Survey | null> {
   let first: Survey | null = null;
   for (const node of nodes) {
@@ -118,9 +122,16 @@ async function surveyOn(
       (error: unknown) =>
         error instanceof CliError && error.code === "unknown-command" ? null : Promise.reject(error),
     );
+    for (const caution of survey?.cautions ?? []) terminal.note(printable(`warning: on ${node}, ${caution}`));
     first ??= survey;
   }
   return first;
+}
+
+/** The cluster restores only from the repository that it uses. */
+function fateOfPresentRepository({ location, stanza }: BackupsView, next: RepositorySettings): string {
+  const present = location === next.location ? `stanza "${stanza}"` : location;
+  return `stop using ${present}, after which "restore --to" cannot reach the times that only it holds (its files stay, for "restore --into" or "setup --restore" with --repo and its present options)`;
 }
 
 /** For a repository that is new to the cluster. @throws CliError */

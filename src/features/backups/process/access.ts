@@ -29,7 +29,8 @@ export function createBackupAccess(
       return row ?? { command: "", archivedAtMs: null };
     },
     check: (signal) => runTask("checkRepository", node(), { signal }),
-    sync: (request, signal) => runTask("syncRepository", { ...node(), ...request }, { signal }),
+    sync: (request, signal, onRecorded) =>
+      runTask("syncRepository", { ...node(), ...request }, { signal, onProgress: onRecorded }),
     backup: (request, run) => runTask("takeBackup", { ...node(), ...request }, following(run)),
     verify: (request, run) => runTask("verifyBackup", { ...node(), ...request }, following(run)),
     queries: {

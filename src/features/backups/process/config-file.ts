@@ -93,3 +93,8 @@ export function readConfig({ configFile }: Repository): { stanza: string; option
   const options = [...text.matchAll(/^([\w-]+)=(.*)$/gm)].map(([, name = "", value = ""]) => [name, value] as const);
   return { stanza, options: new Map(options) };
 }
+
+/** pgBackRest needs a round trip for each entry that it lists there, and a login for each command. */
+export function isSftp(repository: Repository): boolean {
+  return readConfig(repository).options.get("repo1-type") === "sftp";
+}

@@ -3,6 +3,7 @@
 import { compareLsn, formatLsn, type Lsn, parseLsn } from "../../../control/values/lsn.js";
 import type { Millis } from "../../../raft/types.js";
 import type { BackupKind } from "./record.js";
+import type { ArchivedSegments } from "./segments.js";
 
 export interface BackupSet {
   readonly label: string;
@@ -44,8 +45,7 @@ export interface StoredDatabase {
   readonly doubts?: ReadonlyMap<string, string>;
   /** What the cluster has found. The archive's copy of that WAL may still be sound, so a restore is not refused. */
   readonly damagedWal?: readonly WalDamage[];
-  /** The times at which segments were archived, by timeline and segment number. */
-  readonly segments: ReadonlyMap<number, ReadonlyMap<number, Millis>>;
+  readonly segments: ArchivedSegments;
 }
 
 /** A timeline with its ancestors. */
@@ -143,12 +143,18 @@ export function reachOf(history: History, backup: BackupSet): Reach {
   let segment = segmentAt(history, backup.startLsn);
   let archivedAtMs: Millis | null = null;
   for (; ; segment += 1) {
-    const atMs = segments.get(timelineOfSegment(history, segment))?.get(segment);
+    const atMs = segments.archivedAt(timelineOfSegment(history, segment), segment);
     if (atMs === undefined) break;
     archivedAtMs = atMs;
   }
-  const isGap = [...(segments.get(history.timeline)?.keys() ?? [])].some((later) => later > segment);
-  return { segment, archivedAtMs, isGap };
+  return { segment, archivedAtMs, isGap: segments.has(history.timeline, segment + 1) };
+}
+
+/** True if the archive has the segments from the start of `backup` through `last`. */
+export function reaches(history: History, backup: BackupSet, last: number): boolean {
+  for (let segment = segmentAt(history, backup.startLsn); segment <= last; segment += 1)
+    if (history.database.segments.archivedAt(timelineOfSegment(history, segment), segment) === undefined) return false;
+  return true;
 }
 
 /** The damage that recovery from `backup` would meet. */
@@ -187,6 +193,5 @@ function continues(next: Branch, earlier: Branch): boolean {
   const backup = backupsOn(earlier).at(-1);
   if (next.database !== earlier.database || next.rival !== undefined || !fork || !backup) return false;
   const left = segmentAt(next, fork.lsn);
-  const archived = [...(earlier.database.segments.get(earlier.timeline)?.keys() ?? [])];
-  return archived.every((segment) => segment < left) && reachOf(next, backup).segment > left;
+  return !earlier.database.segments.has(earlier.timeline, left) && reaches(next, backup, left);
 }

@@ -43,7 +43,7 @@ export function chooseExpiry(contents: RepositoryContents, retention: Retention,
   const { databases, branches } = contents;
   const backups = databases.flatMap((database) => database.backups);
   const fulls = backups.filter(({ kind }) => kind === "full");
-  const restorable = restorableBackups(contents).filter(({ kind }) => kind === "full");
+  const restorable = restorableBackups(contents, "full");
   const counted = restorable.slice(0, restorable.findIndex(({ label }) => label === accepted) + 1);
   if (counted.length === 0) return null;
   const oldestKept =

@@ -1,5 +1,5 @@
 /** What can be restored from a repository. */
-import { compareLsn } from "../../../control/values/lsn.js";
+import { formatLsn, parseLsn } from "../../../control/values/lsn.js";
 import {
   type BackupSet,
   backupsOn,
@@ -8,13 +8,13 @@ import {
   joinContinued,
   oldestRecoverable,
   type RepositoryContents,
+  reaches,
   reachOf,
   segmentAt,
-  segmentStart,
   timelineOfSegment,
 } from "./contents.js";
 import type { RestorePlan } from "./plan.js";
-import type { Range } from "./record.js";
+import type { BackupKind, Range } from "./record.js";
 import { formatTime } from "./time.js";
 
 /** The period in which every moment can be restored. The end is when the last segment was archived. */
@@ -33,7 +33,7 @@ export function isOffered(
   atMs: number,
 ): boolean {
   const last = segmentAt(history, archivedToLsn) - 1;
-  const archivedAtMs = history.database.segments.get(timelineOfSegment(history, last))?.get(last);
+  const archivedAtMs = history.database.segments.archivedAt(timelineOfSegment(history, last), last);
   if (archivedAtMs === undefined || reachOf(history, backup).isGap) return false;
   const branch = branches.findLast(({ timeline }) => timeline === history.timeline);
   return atMs <= Math.max(archivedAtMs, backup.stoppedAtMs, nextSecond(branch?.startedAtMs ?? 0));
@@ -42,10 +42,11 @@ export function isOffered(
 const nextSecond = (atMs: number) => Math.ceil(atMs / 1000) * 1000;
 
 /** The backups that belong to a branch, and have the WAL that makes them consistent. Oldest first. */
-export function restorableBackups({ databases, branches }: RepositoryContents): BackupSet[] {
-  const hasWal = (history: History, backup: BackupSet) =>
-    compareLsn(segmentStart(history, reachOf(history, backup).segment), backup.stopLsn) >= 0;
-  const found = new Set(branches.flatMap((branch) => backupsOn(branch).filter((backup) => hasWal(branch, backup))));
+export function restorableBackups({ databases, branches }: RepositoryContents, kind?: BackupKind): BackupSet[] {
+  const counts = (history: History, backup: BackupSet) =>
+    backup.kind === (kind ?? backup.kind) &&
+    reaches(history, backup, segmentAt(history, formatLsn(parseLsn(backup.stopLsn) - 1n)));
+  const found = new Set(branches.flatMap((branch) => backupsOn(branch).filter((backup) => counts(branch, backup))));
   return databases.flatMap(({ backups }) => backups.filter((backup) => found.has(backup)));
 }
 

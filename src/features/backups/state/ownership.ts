@@ -39,7 +39,6 @@ export function rivalOf(recorded: readonly Period[], branch: Branch): number | u
     if (!older.includes(writers[index])) return false;
     // Ignore segments before the switch point, because a successor may archive the WAL that it has inherited.
     const left = segmentAt(branch, branch.forks.find((fork) => fork.timeline === timeline)?.lsn ?? "0/0");
-    const segments = [...(branch.database.segments.get(timeline) ?? [])];
-    return segments.some(([segment, atMs]) => segment >= left && atMs > branch.startedAtMs);
+    return branch.database.segments.hasNewer(timeline, left, branch.startedAtMs);
   })?.timeline;
 }

@@ -13,6 +13,7 @@ import {
   type History,
   joinContinued,
   type RepositoryContents,
+  reaches,
   reachOf,
   segmentAt,
   segmentStart,
@@ -122,7 +123,7 @@ function historyFor({ branches }: RepositoryContents, stop: Stop): Branch | unde
   }
   const reaching = branches.filter((branch) => {
     const backup = backupsOn(branch).findLast((backup) => precedes(backup, stop));
-    return backup !== undefined && segmentAt(branch, stop.lsn) < reachOf(branch, backup).segment;
+    return backup !== undefined && reaches(branch, backup, segmentAt(branch, stop.lsn));
   });
   const timelines = [...new Set(reaching.map((branch) => timelineAt(branch, stop.lsn)))];
   if (timelines.length <= 1) return reaching.at(-1) ?? branches.at(-1);

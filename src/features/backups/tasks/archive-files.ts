@@ -20,16 +20,19 @@ function pathOf(repository: Repository, archiveId: string): string {
   return `archive/${readConfig(repository).stanza}/${archiveId}`;
 }
 
-/** @param recurse whether to include the segments, which are in subdirectories */
+/**
+ * Returns the files and directories. A directory's time is 0.
+ * @param recurse whether to include the segments, which are in the directories
+ */
 export async function listArchive(
   repository: Repository,
   archiveId: string,
   { recurse, ...run }: RunOptions & { readonly recurse: boolean },
 ): Promise<ArchivedFile[]> {
   const args = ["repo-ls", "--output=json", ...(recurse ? ["--recurse"] : []), pathOf(repository, archiveId)];
-  const entries: Record<string, { type: string; time?: number }> = JSON.parse(await pgbackrest(repository, args, run));
-  return Object.entries(entries).flatMap(([path, { type, time = 0 }]) =>
-    type === "file" ? [{ name: basename(path), atMs: time * 1000 }] : [],
+  const entries: Record<string, { time?: number }> = JSON.parse(await pgbackrest(repository, args, run));
+  return Object.entries(entries).flatMap(([path, { time = 0 }]) =>
+    path === "." ? [] : [{ name: basename(path), atMs: time * 1000 }],
   );
 }
 
@@ -41,6 +44,16 @@ export function readArchived(
   run?: RunOptions,
 ): Promise<string> {
   return pgbackrest(repository, ["repo-get", `${pathOf(repository, archiveId)}/${name}`], run);
+}
+
+/** As `readArchived`, but returns "" if there is no such file. */
+export function readIfArchived(
+  repository: Repository,
+  archiveId: string,
+  name: string,
+  run?: RunOptions,
+): Promise<string> {
+  return pgbackrest(repository, ["repo-get", "--ignore-missing", `${pathOf(repository, archiveId)}/${name}`], run);
 }
 
 /** Writes to the archive of the newest database, which must be the one in the configured data directory. */

@@ -13,7 +13,15 @@ import { type BackupSet, isOnHistory } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";
 import type { BackupKind, JobResult } from "../state/record.js";
 import { doubtfulInBackup } from "./copied-database.js";
-import { doubtAnnotation, jobAnnotation, listBackupDirectory, readInfo } from "./info.js";
+import {
+  type DatabaseInfo,
+  describeIndex,
+  doubtAnnotation,
+  jobAnnotation,
+  listBackupDirectory,
+  readIndex,
+  withBackups,
+} from "./info.js";
 import { awaitChosen, type BackupNode, forksOf, localDsn, loginEnvironment, timelineSql } from "./node.js";
 import { saveOutsideFiles } from "./outside-files.js";
 import { pgbackrest, requireSupported } from "./pgbackrest.js";
@@ -39,15 +47,22 @@ export async function takeBackup(repository: Repository, node: BackupNode, reque
   await awaitChosen(node, timeline, signal);
   const history = { timeline, forks: forksOf(readHistory(pgdata, timeline)) };
   const isUsable = (backup: BackupSet | undefined) => backup !== undefined && isOnHistory(history, backup);
-  const readBackups = async () =>
-    (await readInfo(repository, { signal })).findLast((database) => database.systemIdentifier === systemIdentifier)
-      ?.backups ?? [];
+  const backupsIn = (databases: readonly DatabaseInfo[]) =>
+    databases.findLast((database) => database.systemIdentifier === systemIdentifier)?.backups ?? [];
+  // Checking a backup takes a request. A full backup builds on none, so only an earlier attempt at it matters.
+  const readEarlier = async () => {
+    const index = await readIndex(repository, { signal });
+    const listed = index.listed.filter(
+      ({ annotation }) => request.kind !== "full" || annotation?.[jobAnnotation] === name,
+    );
+    return backupsIn(await withBackups(repository, { ...index, listed }, { signal }));
+  };
   const isResult = (backup: BackupSet) => backup.job === name && isUsable(backup);
 
   const warnings: string[] = [];
   const onWarning = (warning: string) => expectedWarning.test(warning) || warnings.push(warning.slice(0, 300));
 
-  const backUp = async (kind: BackupKind): Promise<BackupSet> => {
+  const backUp = async (kind: BackupKind, labels: readonly string[]): Promise<BackupSet> => {
     const args = [
       "backup",
       `--type=${kind}`,
@@ -57,23 +72,26 @@ export async function takeBackup(repository: Repository, node: BackupNode, reque
       "--no-resume",
       ...excluded(node).map((path) => `--exclude=${path}`),
     ];
-    const zone = labelZone(await listBackupDirectory(repository, null, { signal }), Date.now());
+    const zone = labelZone(labels, Date.now());
     const environment = { ...loginEnvironment(node), TZ: zone };
     const remoteProgress = () => awaitedCheckpoint(localDsn(node), "pgBackRest");
     await pgbackrest(repository, args, { signal, onPercent, onWarning, environment, remoteProgress });
-    const result = (await readBackups()).findLast(isResult);
+    const result = backupsIn(describeIndex(await readIndex(repository, { signal }))).findLast(isResult);
     if (result === undefined) throw new BackupError("backup-failed", "the repository does not list the new backup");
     return result;
   };
 
-  const before = await readBackups();
+  const [before, labels] = await Promise.all([
+    readEarlier(),
+    listBackupDirectory(repository, null, { signal }),
+    saveOutsideFiles(repository, node.server, timeline, { signal }),
+  ]);
   let taken: BackupSet | undefined = before.findLast(isResult);
   const databases = taken === undefined ? await databaseVersions(node) : [];
   if (taken === undefined) {
     // pgBackRest builds on the newest backup, which would tie this one to an abandoned history.
     const hasBase = isUsable(before.at(-1)) && isUsable(before.findLast(({ kind }) => kind === "full"));
-    await saveOutsideFiles(repository, node.server, timeline, { signal });
-    taken = await backUp(hasBase ? request.kind : "full");
+    taken = await backUp(hasBase ? request.kind : "full", labels);
   }
   const mayHaveCopies = (await databaseVersions(node)).some((version) => !databases.includes(version));
   const doubtful = mayHaveCopies ? await doubtfulInBackup(repository, pgdata, taken, signal) : [];

@@ -76,7 +76,7 @@ function newestBackup(history: History): RestorePlan["backup"] {
 }
 
 async function survey(repository: Repository, { sourceDsn, systemIdentifier }: Primary) {
-  const { databases, newestTimeline } = await readContents(repository);
+  const { databases, newestTimeline, listings } = await readContents(repository);
   const database = databases.findLast((database) => database.systemIdentifier === systemIdentifier);
   if (database === undefined)
     throw new BackupError(
@@ -89,7 +89,7 @@ async function survey(repository: Repository, { sourceDsn, systemIdentifier }: P
     const { timeline } = await oneRow<{ timeline: number }>(client, `SELECT ${timelineSql} AS timeline`);
     const wal = await readWalOf(client, timeline);
     const history: History = { database, timeline, forks: forksOf(wal.history) };
-    return { history, wal, newestTimeline };
+    return { history, wal, newestTimeline, listings };
   });
 }
 
@@ -98,7 +98,7 @@ async function fetchArchivedWal(repository: Repository, plan: RestorePlan, optio
   const { directory, lockFd, log } = options;
   const walDirectory = join(directory, "pg_wal");
   for (let isFirst = true; ; isFirst = false) {
-    const { history, wal } = await survey(repository, options);
+    const { history, wal, listings } = await survey(repository, options);
     const { timeline, database } = history;
     if (timeline !== plan.timeline) throw new BackupError("backup-failed", "the primary changed during the clone");
     const localFiles = new Set(readdirSync(walDirectory));
@@ -107,7 +107,8 @@ async function fetchArchivedWal(repository: Repository, plan: RestorePlan, optio
     const files = { localFiles, sourceFiles: wal.files };
     const missing = findMissingSegment({ ...range, ...files, timeline, history: wal.history, segmentBytes });
     if (missing === null && !isFirst) return await writeHistories(directory, timeline, wal.history);
-    const [first, end] = [segmentAt(history, plan.backup.startLsn), reachOf(history, plan.backup).segment];
+    const first = segmentAt(history, plan.backup.startLsn);
+    const { segment: end } = await listings.ask(() => reachOf(history, plan.backup));
     const names = Array.from({ length: end - first }, (_, index) =>
       segmentName(timelineOfSegment(history, first + index), BigInt(first + index), BigInt(segmentBytes)),
     ).filter((name) => !localFiles.has(name));

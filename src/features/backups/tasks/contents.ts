@@ -1,7 +1,7 @@
 /** Reads what a repository holds. Nothing here writes to it. */
 
 import { parseLsn } from "../../../control/values/lsn.js";
-import { segmentName, segmentOf, timelineName, timelineOf } from "../../../postgres/formats/wal-chain.js";
+import { segmentName, timelineName, timelineOf } from "../../../postgres/formats/wal-chain.js";
 import type { Repository } from "../process/config-file.js";
 import {
   type Branch,
@@ -11,14 +11,19 @@ import {
   type RepositoryContents,
   type StoredDatabase,
 } from "../state/contents.js";
+import { listContents } from "../state/listing.js";
 import { clusterTag, isForeign, rivalOf, writerOf } from "../state/ownership.js";
-import { type ArchivedFile, listArchive, readArchived } from "./archive-files.js";
+import { ArchivedSegments, timelinesOf } from "../state/segments.js";
+import { type ArchivedFile, readArchived } from "./archive-files.js";
+import { ArchiveListings } from "./archive-listing.js";
 import { type CatalogEntry, readNewestEntry, recordedDamage, recordedPeriods } from "./catalog.js";
-import { type DatabaseInfo, readInfo } from "./info.js";
+import { type DatabaseInfo, readIndex, withBackups } from "./info.js";
 import { forksOf } from "./node.js";
 import type { RunOptions } from "./pgbackrest.js";
 
 export interface Contents extends RepositoryContents {
+  /** Any question that concerns the segments must go through its `ask`. */
+  readonly listings: ArchiveListings;
   /** What the cluster recorded last, or null. */
   readonly catalog: CatalogEntry | null;
   /** The timelines that were left out, because another cluster wrote them. */
@@ -30,32 +35,46 @@ export interface Contents extends RepositoryContents {
 export interface ReadOptions extends RunOptions {
   /** Read only this cluster's history. */
   readonly clusterId?: string | undefined;
+  /** Resolves when the archive has the WAL that the caller needs. The backups are read meanwhile. */
+  readonly archiving?: Promise<unknown> | undefined;
 }
 
 /** @throws BackupError */
 export async function readContents(
   repository: Repository,
-  { clusterId = "", ...run }: ReadOptions = {},
+  { clusterId = "", archiving, ...run }: ReadOptions = {},
 ): Promise<Contents> {
   const foreignTimelines = new Set<number>();
   const databases: StoredDatabase[] = [];
   const branches: Branch[] = [];
-  const historyFiles = new Set<string>();
+  /** Their contents by path; null until one is read. */
+  const historyFiles = new Map<string, string | null>();
   let catalog: CatalogEntry | null = null;
   let newestTimeline = 1;
 
   /** A timeline that began before archiving did may lack its history file. */
-  const readHistory = async (database: StoredDatabase, timeline: number): Promise<History> => {
+  const readHistoryFile = async (archiveId: string, timeline: number): Promise<string> => {
     const name = `${timelineName(timeline)}.history`;
-    const isThere = historyFiles.has(`${database.archiveId}/${name}`);
-    const text = isThere ? await readArchived(repository, database.archiveId, name, run) : "";
-    return { database, timeline, forks: forksOf(text) };
+    const path = `${archiveId}/${name}`;
+    if (historyFiles.get(path) === null) historyFiles.set(path, await readArchived(repository, archiveId, name, run));
+    return historyFiles.get(path) ?? "";
+  };
+  const readHistory = async (database: StoredDatabase, timeline: number): Promise<History> => {
+    return { database, timeline, forks: forksOf(await readHistoryFile(database.archiveId, timeline)) };
   };
 
-  for (const info of await readInfo(repository, run)) {
-    const files = await listArchive(repository, info.archiveId, { ...run, recurse: true });
+  const index = await readIndex(repository, run);
+  const listings = new ArchiveListings(repository, run);
+  const [infos, archives] = await Promise.all([
+    withBackups(repository, index, run),
+    Promise.resolve(archiving).then(() => listings.open(index.databases)),
+  ]);
+  for (const [position, info] of infos.entries()) {
+    const { files = [], directories = new Map() } = archives[position] ?? {};
+    const timelines = timelinesOf(directories);
     const recorded = recordedPeriods(files);
     const written = new Set([
+      ...timelines,
       ...files.map(({ name }) => timelineOf(name)),
       ...recorded.map(({ timeline }) => timeline),
     ]);
@@ -65,45 +84,48 @@ export async function readContents(
       (file) => !foreign.includes(recordedPeriods([file])[0]?.timeline ?? timelineOf(file.name)),
     );
     const backups = info.backups.filter(({ timeline }) => !foreign.includes(timeline));
-    const entry = await readNewestEntry(repository, info.archiveId, own, run);
-    const database = storedDatabase({ ...info, backups }, own, entry);
-    for (const { name } of files) {
-      if (name.endsWith(".history")) historyFiles.add(`${info.archiveId}/${name}`);
-      newestTimeline = Math.max(newestTimeline, timelineOf(name));
-    }
+    for (const { name } of files) if (name.endsWith(".history")) historyFiles.set(`${info.archiveId}/${name}`, null);
+    newestTimeline = Math.max(newestTimeline, ...timelines, ...files.map(({ name }) => timelineOf(name)));
+    // The last branch nearly always needs this history, and each request to a distant repository takes a second.
+    const [entry] = await Promise.all([
+      readNewestEntry(repository, info.archiveId, own, run),
+      readHistoryFile(info.archiveId, recordedPeriods(own).at(-1)?.timeline ?? 1),
+    ]);
+    const segmentBytes = entry?.segmentBytes ?? inferSegmentBytes({ ...info, backups });
+    const database: StoredDatabase = {
+      ...info,
+      backups: backups.map(({ firstSegment: _, ...backup }) => backup),
+      segments: new ArchivedSegments(directories, segmentBytes, foreign),
+      segmentBytes,
+      damagedWal: recordedDamage(own),
+      superuser: entry?.superuser ?? "postgres",
+    };
     const hasWal = (timeline: number) => database.segments.has(timeline);
-    for (const { timeline, startedAtMs } of groupPeriods(periodsOf(database, own), hasWal)) {
+    const periods = await listings.ask(() => groupPeriods(periodsOf(database, timelines, own), hasWal));
+    for (const { timeline, startedAtMs } of periods) {
       const branch = { ...(await readHistory(database, timeline)), startedAtMs };
       const writer = writerOf(recorded, timeline);
       const isOwn = writer === clusterTag(clusterId);
-      branches.push({ ...branch, writer, rival: isOwn ? undefined : rivalOf(recorded, branch) });
+      branches.push({
+        ...branch,
+        writer,
+        rival: isOwn ? undefined : await listings.ask(() => rivalOf(recorded, branch)),
+      });
       newestTimeline = Math.max(newestTimeline, timeline);
     }
     databases.push(database);
     catalog = entry ?? catalog;
   }
   const historyOf = async (timeline: number) => {
-    const database = databases.findLast(({ segments }) => segments.has(timeline));
+    const database = await listings.ask(() => databases.findLast(({ segments }) => segments.has(timeline)));
     return database && readHistory(database, timeline);
   };
-  return { databases, branches, newestTimeline, catalog, foreignTimelines, historyOf };
+  return { databases, branches, newestTimeline, catalog, foreignTimelines, historyOf, listings };
 }
 
-function storedDatabase(
-  info: DatabaseInfo,
-  files: readonly ArchivedFile[],
-  entry: CatalogEntry | null,
-): StoredDatabase {
-  const segmentBytes = entry?.segmentBytes ?? inferSegmentBytes(info);
-  const segments = new Map<number, Map<number, number>>();
-  for (const { name, atMs } of files) {
-    if (!/^[0-9A-F]{24}-[0-9a-f]{40}(\.(gz|zst|lz4|bz2))?$/.test(name)) continue;
-    const ofTimeline = segments.get(timelineOf(name)) ?? new Map<number, number>();
-    segments.set(timelineOf(name), ofTimeline.set(Number(segmentOf(name, BigInt(segmentBytes))), atMs));
-  }
-  const backups = info.backups.map(({ firstSegment: _, ...backup }) => backup);
-  const damagedWal = recordedDamage(files);
-  return { ...info, backups, segments, segmentBytes, damagedWal, superuser: entry?.superuser ?? "postgres" };
+/** The output of `backup list`. @throws BackupError */
+export function listingOf(contents: Contents): Promise<ReturnType<typeof listContents>> {
+  return contents.listings.ask(() => listContents(contents));
 }
 
 /** For a repository that pgBackRest alone has filled: the size with which the backups' positions match their file names. */
@@ -118,16 +140,17 @@ function inferSegmentBytes({ backups }: DatabaseInfo): number {
 }
 
 /** An unrecorded timeline began when its history file was archived. */
-function periodsOf({ segments }: StoredDatabase, files: readonly ArchivedFile[]): Period[] {
+function periodsOf(
+  { segments }: StoredDatabase,
+  timelines: readonly number[],
+  files: readonly ArchivedFile[],
+): Period[] {
   const recorded = recordedPeriods(files);
-  const others = [...segments].filter(([timeline]) => !recorded.some((period) => period.timeline === timeline));
-  const estimated = others.map(([timeline, times]) => {
+  const others = timelines.filter((timeline) => !recorded.some((period) => period.timeline === timeline));
+  const estimated = others.flatMap((timeline) => {
+    if (!segments.has(timeline)) return [];
     const history = files.find(({ name }) => name === `${timelineName(timeline)}.history`);
-    return {
-      timeline,
-      startedAtMs: history?.atMs ?? [...times.values()].reduce((a, b) => Math.min(a, b)),
-      branch: null,
-    };
+    return { timeline, startedAtMs: history?.atMs ?? segments.firstArchivedAt(timeline) ?? 0, branch: null };
   });
   return [...recorded, ...estimated];
 }

@@ -1,7 +1,7 @@
 /** The result of `pgbackrest info`. */
 import * as v from "valibot";
 import { timelineOf } from "../../../postgres/formats/wal-chain.js";
-import { type Repository, readConfig } from "../process/config-file.js";
+import { isSftp, type Repository, readConfig } from "../process/config-file.js";
 import type { BackupSet } from "../state/contents.js";
 import { backupKinds } from "../state/record.js";
 import { failure, pgbackrest, type RunOptions } from "./pgbackrest.js";
@@ -15,6 +15,8 @@ export interface DatabaseIdentity {
   readonly archiveId: string;
   readonly major: number;
   readonly systemIdentifier: string;
+  /** The highest name of a segment in its archive. */
+  readonly lastSegment: string | null;
 }
 
 export interface DatabaseInfo extends DatabaseIdentity {
@@ -29,6 +31,7 @@ export interface DatabaseInfo extends DatabaseIdentity {
 const status = v.object({ code: v.number(), message: v.string() });
 const stanzaSchema = v.object({
   db: v.array(v.object({ id: v.number(), version: v.string(), "system-id": v.string() })),
+  archive: v.optional(v.array(v.object({ id: v.string(), max: v.nullable(v.string()) })), []),
   repo: v.array(v.object({ status })),
   backup: v.array(
     v.object({
@@ -51,7 +54,7 @@ const unreadableStatus = 99;
 
 /** OpenSSH drops connections at random once ten are logging in, and other commands may be running. */
 function parallelListings(repository: Repository): number {
-  return readConfig(repository).options.get("repo1-type") === "sftp" ? 3 : 8;
+  return isSftp(repository) ? 3 : 8;
 }
 
 /** The names in the stanza's directory of backups, or in one backup. */
@@ -93,12 +96,13 @@ export async function completeBackups(
   return complete;
 }
 
-interface Index {
+export interface Index {
   readonly databases: Array<DatabaseIdentity & { readonly id: number }>;
   readonly listed: v.InferOutput<typeof stanzaSchema>["backup"];
 }
 
-async function readIndex(repository: Repository, run?: RunOptions): Promise<Index> {
+/** What `pgbackrest info` says. @throws BackupError */
+export async function readIndex(repository: Repository, run?: RunOptions): Promise<Index> {
   const text = await pgbackrest(repository, ["info", "--output=json"], run);
   // A system identifier does not fit into a JavaScript number, and an error can quote a file's bytes without escapes.
   const json = text.replace(/("system-id":)(\d+)/g, '$1"$2"').replace(/\p{Cc}/gu, " ");
@@ -110,6 +114,7 @@ async function readIndex(repository: Repository, run?: RunOptions): Promise<Inde
     archiveId: `${version}-${id}`,
     major: Number.parseInt(version, 10),
     systemIdentifier,
+    lastSegment: stanza?.archive.find((archive) => archive.id === `${version}-${id}`)?.max ?? null,
   }));
   return { databases: databases.sort((a, b) => a.id - b.id), listed: stanza?.backup ?? [] };
 }
@@ -121,11 +126,21 @@ export async function readDatabases(repository: Repository, run?: RunOptions): P
 
 /** As `readDatabases`, with their backups. This runs one command for each backup. @throws BackupError */
 export async function readInfo(repository: Repository, run?: RunOptions): Promise<DatabaseInfo[]> {
-  const { databases, listed } = await readIndex(repository, run);
+  return withBackups(repository, await readIndex(repository, run), run);
+}
+
+/** Adds the backups to their databases. This runs one command for each. @throws BackupError */
+export async function withBackups(repository: Repository, index: Index, run?: RunOptions): Promise<DatabaseInfo[]> {
   // The index still has the backups that a bucket's lifecycle rule has removed.
-  const labels = listed.map(({ label }) => label);
+  const labels = [...new Set(index.listed.flatMap(({ label, reference }) => [label, ...reference]))];
   const present = new Set(await completeBackups(repository, labels, "include", run));
-  const whole = listed.filter(({ label, reference }) => [label, ...reference].every((needed) => present.has(needed)));
+  const isWhole = ({ label, reference }: Index["listed"][number]) =>
+    [label, ...reference].every((needed) => present.has(needed));
+  return describeIndex(index, index.listed.filter(isWhole));
+}
+
+/** @param whole the backups that have their files */
+export function describeIndex({ databases, listed }: Index, whole = listed): DatabaseInfo[] {
   return databases.map(({ id, ...identity }) => ({
     ...identity,
     damaged: whole.flatMap(({ database, error, label }) => (database.id === id && error ? label : [])),

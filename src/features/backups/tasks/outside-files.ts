@@ -12,7 +12,7 @@ import { readText } from "../../../storage/limited-read.js";
 import type { Repository } from "../process/config-file.js";
 import { BackupError } from "../state/errors.js";
 import type { RestorePlan } from "../state/plan.js";
-import { listArchive, readArchived, writeArchived } from "./archive-files.js";
+import { readIfArchived, writeArchived } from "./archive-files.js";
 import { readDatabases } from "./info.js";
 import type { RunOptions } from "./pgbackrest.js";
 
@@ -22,7 +22,7 @@ interface Configured {
 }
 
 /** The contents by name, with one character for each byte. */
-type Files = Record<string, string>;
+export type Files = Record<string, string>;
 
 const filesSchema = v.pipe(
   v.string(),
@@ -43,23 +43,23 @@ export async function saveOutsideFiles(
   await writeArchived(repository, archivedName(timeline), JSON.stringify(await readOutsideFiles(server)), run);
 }
 
-/** Writes them into a restored backup. @throws BackupError */
-export async function restoreOutsideFiles(
-  repository: Repository,
-  plan: RestorePlan,
-  directory: string,
-  run: RunOptions,
-): Promise<void> {
+/** Returns those that belong to the plan's backup. @throws BackupError */
+export async function fetchOutsideFiles(repository: Repository, plan: RestorePlan, run: RunOptions): Promise<Files> {
   const name = archivedName(plan.backup.timeline);
   const { archiveId = "" } =
     (await readDatabases(repository, run)).findLast(
       (database) => database.systemIdentifier === plan.systemIdentifier,
     ) ?? {};
-  if (!(await listArchive(repository, archiveId, { ...run, recurse: false })).some((file) => file.name === name))
-    return;
-  const files = v.safeParse(filesSchema, await readArchived(repository, archiveId, name, run));
-  if (!files.success) throw new BackupError("bad-repository", `file "${name}" in the archive is damaged`, "Remove it.");
-  for (const [file, text] of Object.entries(files.output))
+  const text = await readIfArchived(repository, archiveId, name, run);
+  if (text === "") return {};
+  const files = v.safeParse(filesSchema, text);
+  if (files.success) return files.output;
+  throw new BackupError("bad-repository", `file "${name}" in the archive is damaged`, "Remove it.");
+}
+
+/** Writes them into a restored backup. */
+export function restoreOutsideFiles(files: Files, directory: string): void {
+  for (const [file, text] of Object.entries(files))
     replaceFileDurably(join(directory, file), Buffer.from(text, "latin1"));
 }
 

@@ -5,9 +5,10 @@
 import { accessSync, constants } from "node:fs";
 import { delimiter, isAbsolute, join } from "node:path";
 import { hidden } from "../../../control/config/secrets.js";
+import { type Finding, warning } from "../../../control/values/findings.js";
 import { stallVariable } from "../../../postgres/os/stall-guard.js";
 import { runTool, ToolError } from "../../../postgres/server/tools.js";
-import { type Repository, readConfig } from "../process/config-file.js";
+import { isSftp, type Repository, readConfig } from "../process/config-file.js";
 import { BackupError } from "../state/errors.js";
 import { hostCheckOption, isSecretOption } from "../state/repository.js";
 
@@ -101,6 +102,22 @@ async function requireHostCheck(repository: Repository): Promise<void> {
   if (isAtLeast(version, versionForSftp)) return;
   const message = `pgBackRest ${version} is too old; an SFTP repository needs ${versionForSftp} or later`;
   throw new BackupError("no-pgbackrest", message, upgradeHint);
+}
+
+/** Returns null unless this version works badly with SFTP. pgBackRest's release notes have both fixes. */
+export function sftpFaultsOf(version: string): string | null {
+  if (isAtLeast(version, "2.53")) return null;
+  const replacing = "cannot replace a file on some SFTP servers, which fails backups";
+  const listing = "is very slow to archive and restore over SFTP";
+  return `pgBackRest ${version} ${isAtLeast(version, "2.51") ? replacing : `${listing}, and ${replacing}`}`;
+}
+
+export async function versionFindings(repository: Repository): Promise<Finding[]> {
+  const faults = isSftp(repository) ? sftpFaultsOf(await installedVersion()) : null;
+  if (faults === null) return [];
+  return [
+    warning("backup", "pgBackRest", faults, "Install pgBackRest 2.53 or later, for example from PGDG's repository."),
+  ];
 }
 
 /** The options with which every command begins. */

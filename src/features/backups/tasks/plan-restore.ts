@@ -12,6 +12,7 @@ import { backupsOn, type History, segmentAt, segmentStart, timelineOfSegment } f
 import { choosePlan, type RestorePlan, type Stop, unreachable } from "../state/plan.js";
 import type { RestoreTarget, Wish } from "../state/target.js";
 import { withScratch } from "./archive-files.js";
+import type { ArchiveListings } from "./archive-listing.js";
 import { type ReadOptions, readContents } from "./contents.js";
 import { pgbackrest, requireAnswer } from "./pgbackrest.js";
 import { dumpRecords } from "./wal-records.js";
@@ -30,9 +31,9 @@ export async function planRestore(
   target: RestoreTarget,
   options: PlanOptions,
 ): Promise<RestorePlan> {
-  const { signal, clusterId, presentTimeline } = options;
+  const { signal, clusterId, archiving, presentTimeline } = options;
   await requireAnswer(repository, undefined, { signal });
-  const contents = await readContents(repository, { signal, clusterId });
+  const contents = await readContents(repository, { signal, clusterId, archiving });
   const label = options.backup ?? (target.kind === "backup" ? target.label : undefined);
   const named = contents.databases
     .flatMap(({ backups }) => backups)
@@ -48,7 +49,8 @@ export async function planRestore(
   if (timeline !== undefined && chosen === undefined) {
     throw unreachable(target, `the archive has no WAL of timeline ${timeline}`);
   }
-  const planTo = (stop: Stop, history = chosen) => choosePlan(contents, stop, Date.now(), history, label);
+  const planTo = (stop: Stop, history = chosen) =>
+    contents.listings.ask(() => choosePlan(contents, stop, Date.now(), history, label));
   if (target.kind === "backup") {
     if (named === undefined) throw unreachable(target, "there is no such backup");
     return planTo({ kind: "lsn", lsn: named.stopLsn });
@@ -58,7 +60,7 @@ export async function planRestore(
   const searched = new Set<string>();
   for (const history of chosen === undefined ? contents.branches.toReversed() : [chosen]) {
     if (history.database.systemIdentifier !== systemIdentifier) continue;
-    const lsn = await findRestorePoint(repository, history, target.name, searched, options);
+    const lsn = await findRestorePoint(repository, contents.listings, history, target.name, searched, options);
     if (lsn !== null) return planTo({ kind: "lsn", lsn }, history);
   }
   const hint =
@@ -84,8 +86,9 @@ function identifierIn(pgdata: string, target: RestoreTarget): string {
  * Returns the position just after the newest restore point of that name. The search goes backwards, because the point is
  * usually recent, and because the backup to start from depends on the answer.
  */
-function findRestorePoint(
+async function findRestorePoint(
   repository: Repository,
+  listings: ArchiveListings,
   history: History,
   name: string,
   searched: Set<string>,
@@ -93,8 +96,8 @@ function findRestorePoint(
 ): Promise<Lsn | null> {
   const { segments, segmentBytes } = history.database;
   const [oldest] = backupsOn(history);
-  const own = [...(segments.get(history.timeline)?.keys() ?? [])];
-  const last = own.reduce((a, b) => Math.max(a, b), segmentAt(history, history.forks.at(-1)?.lsn ?? "0/0"));
+  const lastOwn = (await listings.ask(() => segments.last(history.timeline))) ?? 0;
+  const last = Math.max(lastOwn, segmentAt(history, history.forks.at(-1)?.lsn ?? "0/0"));
   const nameOf = (timeline: number, segment: number) => segmentName(timeline, BigInt(segment), BigInt(segmentBytes));
   return withScratch(async (directory) => {
     // pg_waldump reads one timeline, so all files get the same one.
@@ -103,7 +106,7 @@ function findRestorePoint(
     for (let segment = last; oldest !== undefined && segment >= segmentAt(history, oldest.startLsn); segment -= 1) {
       const timeline = timelineOfSegment(history, segment);
       const file = nameOf(timeline, segment);
-      if (searched.has(file) || !segments.get(timeline)?.has(segment)) {
+      if (searched.has(file) || (await listings.ask(() => segments.archivedAt(timeline, segment))) === undefined) {
         hasNext = false;
         continue;
       }

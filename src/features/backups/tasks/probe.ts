@@ -7,15 +7,14 @@ import { withConnection } from "../../../postgres/client/connection.js";
 import { readOriginals } from "../../../postgres/directory/originals.js";
 import { newestTimeline } from "../../../postgres/formats/wal-chain.js";
 import { BackupError } from "../state/errors.js";
-import { listContents } from "../state/listing.js";
 import { clusterTag } from "../state/ownership.js";
 import type { RepositorySettings } from "../state/repository.js";
 import { listArchive, readArchived, withRepository, writeArchived } from "./archive-files.js";
 import { recordedPeriods } from "./catalog.js";
-import { readContents } from "./contents.js";
+import { listingOf, readContents } from "./contents.js";
 import { readDatabases } from "./info.js";
 import { type BackupNode, localDsn } from "./node.js";
-import { pgbackrest, requireAnswer } from "./pgbackrest.js";
+import { pgbackrest, requireAnswer, versionFindings } from "./pgbackrest.js";
 import { environmentFindings, ownStanzaHint } from "./sync.js";
 
 interface Probe {
@@ -47,7 +46,8 @@ export async function surveyRepository(node: BackupNode, settings: RepositorySet
     await pgbackrest(repository, ["info"], { signal, isStrict: true });
     const contents = await readContents(repository, { signal });
     const foreign = contents.databases.flatMap(({ backups }) => backups.filter(({ job }) => job === null));
-    return { ...listContents(contents), foreign: foreign.length };
+    const cautions = (await versionFindings(repository)).map(({ problem, fix }) => `${problem}. ${fix}`);
+    return { ...(await listingOf(contents)), foreign: foreign.length, cautions };
   });
 }
 

@@ -18,7 +18,7 @@ import { BackupError } from "../state/errors.js";
 import { describeDamage, describeDoubt, isOffered } from "../state/listing.js";
 import { type RestorePlan, unreachable } from "../state/plan.js";
 import { describeTarget } from "../state/target.js";
-import { objectsIn } from "./backup-set.js";
+import { type BackupObjects, objectsIn } from "./backup-set.js";
 import { readContents } from "./contents.js";
 import {
   changedSettingsLine,
@@ -41,6 +41,8 @@ export interface ReplayOptions extends RunOptions {
   readonly willArchive: boolean;
   /** shared_preload_libraries. Other than pg_replica, they are loaded only if the WAL cannot be replayed without them. */
   readonly libraries?: string | undefined;
+  /** What the backup holds, if the caller has read that. */
+  readonly objects?: BackupObjects;
   /** Further settings, such as shared_buffers. */
   readonly settings?: Settings | undefined;
   /** Counts WAL. The total is an upper bound. */
@@ -96,7 +98,8 @@ export class Replay {
   /** Leaves the server running on a new timeline. Starts it again whenever the WAL calls for other settings. @throws BackupError */
   async run(): Promise<{ readonly server: PrivateServer; readonly reached: Reached }> {
     const { directory, bindir, signal } = this.#options;
-    const { databases, hasBadPages, doubt } = await objectsIn(this.#repository, this.#plan, { signal });
+    const { databases, hasBadPages, doubt } =
+      this.#options.objects ?? (await objectsIn(this.#repository, this.#plan, { signal }));
     const command = installFetchScript(this.#repository, directory, bindir, this.#plan.timeline);
     writeFileSync(join(directory, "recovery.signal"), "");
     for (let recorded = await recordedSettings(directory, bindir); ; ) {
@@ -232,7 +235,7 @@ export class Replay {
     if (stop.kind !== "time") return false;
     const contents = await readContents(this.#repository, { signal: this.#options.signal });
     const history = await contents.historyOf(timeline);
-    return history !== undefined && isOffered(contents, history, this.#plan, stop.atMs);
+    return history !== undefined && contents.listings.ask(() => isOffered(contents, history, this.#plan, stop.atMs));
   }
 
   #failure({ problem }: PrivateServer): BackupError {

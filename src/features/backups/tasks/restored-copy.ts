@@ -5,7 +5,8 @@ import { parseList, readStartSettings } from "../../../postgres/config/start-set
 import { type Bytes, syncDataDirectory } from "../../../postgres/server/tools.js";
 import type { Repository } from "../process/config-file.js";
 import type { RestorePlan } from "../state/plan.js";
-import { restoreOutsideFiles } from "./outside-files.js";
+import { objectsIn } from "./backup-set.js";
+import { fetchOutsideFiles, restoreOutsideFiles } from "./outside-files.js";
 import { type RecoveryOptions, type RestoredCopy, recoverCopy } from "./recovery.js";
 import type { Reached } from "./replay.js";
 import { restoreFiles } from "./restore.js";
@@ -25,10 +26,16 @@ export async function makeRestoredCopy(
   options: RestoredCopyOptions,
 ): Promise<Reached> {
   const { directory, bindir, onProgress, change } = options;
+  // Each request to a distant repository takes seconds, so these run beside the restore. Its failure is reported first.
+  const run = { signal: options.signal };
+  const details = Promise.all([fetchOutsideFiles(repository, plan, run), objectsIn(repository, plan, run)]);
+  details.catch(() => undefined);
   await restoreFiles(repository, plan, { ...options, onProgress: (progress) => onProgress?.("restore", progress) });
-  await restoreOutsideFiles(repository, plan, directory, { signal: options.signal });
+  const [outsideFiles, objects] = await details;
+  restoreOutsideFiles(outsideFiles, directory);
   const copy = await recoverCopy(repository, plan, {
     ...options,
+    objects,
     libraries: options.libraries ?? (await librariesIn(directory)),
     onProgress: (progress) => onProgress?.("replay", progress),
   });

@@ -13,6 +13,7 @@ import { describeDamage, describeDoubt, rangeOf } from "../state/listing.js";
 import type { Range } from "../state/record.js";
 import { hostCheckOption } from "../state/repository.js";
 import { listArchive, writeArchived } from "./archive-files.js";
+import type { ArchiveListings } from "./archive-listing.js";
 import {
   type CatalogEntry,
   catalogName,
@@ -24,7 +25,7 @@ import {
 import { readContents } from "./contents.js";
 import { completeBackups, type DatabaseIdentity, listBackupDirectory, readDatabases } from "./info.js";
 import { awaitChosen, type BackupNode, forksOf, localDsn, timelineSql } from "./node.js";
-import { pgbackrest, requireSupported } from "./pgbackrest.js";
+import { pgbackrest, requireSupported, versionFindings } from "./pgbackrest.js";
 
 interface Request {
   readonly clusterId: string;
@@ -53,7 +54,11 @@ export async function checkRepository(
   signal: AbortSignal,
 ): Promise<Finding[]> {
   await newestDatabase(repository, node, signal);
-  return environmentFindings();
+  return nodeFindings(repository);
+}
+
+async function nodeFindings(repository: Repository): Promise<Finding[]> {
+  return [...environmentFindings(), ...(await versionFindings(repository))];
 }
 
 /**
@@ -85,12 +90,17 @@ async function newestDatabase(
 
 export const ownStanzaHint = 'Give each cluster a repository or --stanza of its own, with "pg_replica backup setup".';
 
-/** For the primary. Returns what can be restored on its history. @throws BackupError */
+/**
+ * For the primary. Returns what can be restored on its history.
+ * @param onRecorded called when the repository is ready for a backup. Only the search for gaps is left then.
+ * @throws BackupError
+ */
 export async function syncRepository(
   repository: Repository,
   node: BackupNode,
   request: Request,
   signal: AbortSignal,
+  onRecorded?: () => void,
 ): Promise<{ range: Range | null; findings: Finding[] }> {
   const options = { application_name: "pg_replica backup", query_timeout: 30_000 };
   const { timeline, ...facts } = await withConnection(localDsn(node), options, (client) =>
@@ -137,14 +147,33 @@ export async function syncRepository(
     if (!files.some(({ name }) => name === damageName(damage))) await recordDamage(repository, damage, { signal });
   }
   await expiry;
+  onRecorded?.();
   const contents = await readContents(repository, { signal, clusterId: request.clusterId });
   const current = contents.databases.at(-1);
   if (current === undefined) return { range: null, findings: [] };
-  const foreign = chooseExpiry(contents, request.retention, Date.now())?.foreign ?? [];
-  return {
+  const { range, foreign } = await askAndRemember(contents.listings, () => ({
     range: rangeOf({ database: current, timeline, forks }),
-    findings: [...environmentFindings(), ...repositoryFindings(repository, current, foreign)],
+    foreign: chooseExpiry(contents, request.retention, Date.now())?.foreign ?? [],
+  }));
+  return {
+    range,
+    findings: [...(await nodeFindings(repository)), ...repositoryFindings(repository, current, foreign)],
   };
+}
+
+/** With a visit every hour, this covers 144 directories a day, or 25 days of one segment a minute. */
+const rechecksPerVisit = 6;
+/** The first reading of a large archive saves its work at this many new listings, in case it is interrupted. */
+const listingsPerSave = 9;
+
+async function askAndRemember<T>(listings: ArchiveListings, question: () => T): Promise<T> {
+  // A repository that is full can still be restored from, so a failure here only costs time later.
+  const save = () => listings.save().catch(() => undefined);
+  listings.onListed = async () => (listings.unsaved >= listingsPerSave ? save() : undefined);
+  await listings.recheck(rechecksPerVisit, Date.now());
+  const answer = await listings.ask(question);
+  await save();
+  return answer;
 }
 
 function repositoryFindings(repository: Repository, database: StoredDatabase, foreign: readonly string[]): Finding[] {
@@ -185,7 +214,10 @@ function repositoryFindings(repository: Repository, database: StoredDatabase, fo
 /** Removes backups by name, because pgBackRest's own retention would count those that cannot be restored. */
 async function expire(repository: Repository, { retention, clusterId }: Request, signal: AbortSignal): Promise<void> {
   const contents = await readContents(repository, { signal, clusterId });
-  const expiry = chooseExpiry(contents, retention, Date.now());
+  const choose = () => contents.listings.ask(() => chooseExpiry(contents, retention, Date.now()));
+  // No backup is removed in favor of one whose WAL is only remembered.
+  if ((await choose())?.expired.length) contents.listings.forget();
+  const expiry = await choose();
   if (expiry === null) return;
   const listFulls = async () =>
     (await listBackupDirectory(repository, null, { signal })).filter((name) => /^\d{8}-\d{6}F$/.test(name));

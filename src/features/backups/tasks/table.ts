@@ -5,13 +5,12 @@ import type { TaskContext } from "../../../agent/process/tasks/features.js";
 import { parseBoolean } from "../../../control/config/parameters.js";
 import { readStartSettings } from "../../../postgres/config/start-settings.js";
 import type { ArchiveSetting, ArchiveSettings, Listing, Probe, SyncRequest } from "../agent/access.js";
-import { listContents } from "../state/listing.js";
 import type { BackupKind } from "../state/record.js";
 import { configFileName, isOwnCommand } from "../state/shell-commands.js";
 import { archiveNow } from "./archive-now.js";
 import { takeBackup } from "./backup.js";
 import { whyNoRepository } from "./clone.js";
-import { readContents } from "./contents.js";
+import { listingOf, readContents } from "./contents.js";
 import { type BackupNode, clusterIdOf, localDsn } from "./node.js";
 import { requireAnswer, requireSupported } from "./pgbackrest.js";
 import { probeRepository, surveyRepository } from "./probe.js";
@@ -37,13 +36,13 @@ export const tasks = {
   inspectArchiving,
   listBackups: async (node: BackupNode, { signal }: TaskContext): Promise<Listing> => {
     await requireAnswer(repositoryOf(node), undefined, { signal });
-    return listContents(await readContents(repositoryOf(node), { signal, clusterId: await clusterIdOf(node) }));
+    return listingOf(await readContents(repositoryOf(node), { signal, clusterId: await clusterIdOf(node) }));
   },
   probeRepository: (input: BackupNode & Probe, { signal }: TaskContext) => probeRepository(input, input, signal),
   surveyRepository: (input: BackupNode & Pick<Probe, "settings">, { signal }: TaskContext) =>
     surveyRepository(input, input.settings, signal),
-  syncRepository: (input: BackupNode & SyncRequest, { signal }: TaskContext) =>
-    syncRepository(repositoryOf(input), input, input, signal),
+  syncRepository: (input: BackupNode & SyncRequest, { signal, progress }: TaskContext) =>
+    syncRepository(repositoryOf(input), input, input, signal, () => progress(null)),
   takeBackup: (input: BackupNode & { kind: BackupKind; name: string }, context: TaskContext) =>
     takeBackup(repositoryOf(input), input, { ...input, ...following(context) }),
   verifyBackup: (input: BackupNode & { directory: string | null }, context: TaskContext) =>

@@ -70,9 +70,8 @@ export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Prom
   const request = { wish, home, bindir, otherBindirs, pgdata, isDryRun, format };
   if (settings !== null)
     return withRepository(settings, home, (repository) => restoreInto(repository, request, terminal));
-  const archiveWarning = isDryRun ? undefined : await archivePresent(flags);
-  if (archiveWarning !== undefined) terminal.note(`warning: ${archiveWarning}`);
-  if (own !== null) await restoreInto(own, { ...request, archiveWarning }, terminal);
+  const archiving = isDryRun ? undefined : archivePresent(flags, terminal);
+  if (own !== null) await restoreInto(own, { ...request, archiving }, terminal);
 }
 
 function requireUsable(home: string, mayResume: boolean): void {
@@ -84,7 +83,7 @@ function requireUsable(home: string, mayResume: boolean): void {
 }
 
 /** A recent target is not in the archive yet. An older one can be restored while the cluster is down, so a failure only returns a warning. */
-async function archivePresent(flags: IntoFlags): Promise<string | undefined> {
+async function archivePresent(flags: IntoFlags, terminal: Terminal): Promise<string | undefined> {
   try {
     const agent = await findAgent(flags);
     const { primary } = await readView(agent);
@@ -92,7 +91,9 @@ async function archivePresent(flags: IntoFlags): Promise<string | undefined> {
     if (problem !== null) throw new Error(problem);
     return undefined;
   } catch (error) {
-    return `the primary's newest WAL may not be archived: ${describeError(error)}`;
+    const warning = `the primary's newest WAL may not be archived: ${describeError(error)}`;
+    terminal.note(`warning: ${warning}`);
+    return warning;
   }
 }
 
@@ -104,13 +105,14 @@ interface Request {
   readonly pgdata: string | null;
   readonly isDryRun: boolean;
   readonly format: Format;
-  /** Already shown. */
-  readonly archiveWarning?: string | undefined;
+  /** Resolves when the newest WAL is archived, or with a warning that has been shown. */
+  readonly archiving?: Promise<string | undefined> | undefined;
 }
 
 async function restoreInto(repository: Repository, request: Request, terminal: Terminal): Promise<void> {
   const { wish, home, pgdata } = request;
-  const rough = await planRoughly(repository, wish, pgdata, request.bindir);
+  const rough = await planRoughly(repository, wish, pgdata, request.bindir, request.archiving);
+  const archiveWarning = await request.archiving;
   // The target may be from before a major upgrade.
   const bindir = findBinaries(rough.major, [...request.otherBindirs, request.bindir]) ?? request.bindir;
   await requireBinaries(bindir, rough);
@@ -143,7 +145,7 @@ async function restoreInto(repository: Repository, request: Request, terminal: T
     timeline: plan.timeline,
     lsn,
     last_commit: lastCommitAt,
-    warnings: request.archiveWarning === undefined ? warnings : [request.archiveWarning, ...warnings],
+    warnings: archiveWarning === undefined ? warnings : [archiveWarning, ...warnings],
   };
   const last = lastCommitAt === null ? "" : `; the last commit was at ${lastCommitAt}`;
   const pretty = () => `restored to ${lsn}${last}\n${instructions(home, bindir, plan)}`;

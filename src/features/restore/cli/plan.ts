@@ -16,12 +16,13 @@ export async function planRoughly(
   { target, timeline, backup }: Wish,
   pgdata: string | null,
   bindir: string,
+  archiving?: PlanOptions["archiving"],
 ) {
   const clusterId =
     pgdata === null
       ? undefined
       : (readSavedNode(pgdata)?.clusterId ?? (await clusterIdOf({ stateDir: join(pgdata, "pg_replica") })));
-  const options: PlanOptions = { timeline, backup, clusterId, pgdata: pgdata ?? "", bindir };
+  const options: PlanOptions = { timeline, backup, clusterId, pgdata: pgdata ?? "", bindir, archiving };
   return planRestore(repository, target.kind === "name" && pgdata === null ? { kind: "latest" } : target, options);
 }
 

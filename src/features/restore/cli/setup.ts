@@ -28,6 +28,7 @@ import { archiveCommand, isOwnCommand, restoreCommand } from "../../backups/stat
 import { describeTarget, parseWish, type Wish } from "../../backups/state/target.js";
 import { withRepository } from "../../backups/tasks/archive-files.js";
 import { readContents } from "../../backups/tasks/contents.js";
+import { readDatabases } from "../../backups/tasks/info.js";
 import { requireSupported } from "../../backups/tasks/pgbackrest.js";
 import { recordedSettings } from "../../backups/tasks/private-server.js";
 import type { RestoredCopy } from "../../backups/tasks/recovery.js";
@@ -106,7 +107,7 @@ async function checkedPlan(repository: Repository, { bindir }: Plan, request: Re
   const rough = await planRoughly(repository, request, null, bindir);
   await requireBinaries(bindir, rough);
   await requireSupported(rough.major);
-  const newest = (await readContents(repository)).databases.at(-1);
+  const newest = (await readDatabases(repository)).at(-1);
   if (!request.continuesBackups || newest?.systemIdentifier === rough.systemIdentifier) return rough;
   const hint = 'Add --without-backups, and afterwards run "pg_replica backup setup" with another --stanza.';
   throw new OutdatedTargetError("the target is from before a major upgrade, so its stanza cannot be continued", hint);

@@ -34,3 +34,36 @@ async function visitsUnderCron(visitMs: number): Promise<number> {
 test("each run of doctor reads a small repository, but a large one is left alone most of the time", async () => {
   assert.deepEqual([await visitsUnderCron(1000), await visitsUnderCron(45_000)], [30, 2]);
 });
+
+test("a requested backup waits until the timeline is on record, but not for the search for gaps", async () => {
+  const clock = new SteppedClock();
+  const token = { term: 1, index: 1 };
+  const backups = { repository: {}, version: 1, failures: [], job: { id: 1, index: 2, kind: "full", node: null } };
+  let startedAtMs: number | null = null;
+  const keeper = new BackupKeeper({
+    clock,
+    log: { info() {} },
+    state: () => ({ clusterId: "c", phase: { kind: "steady" }, current: token, history: [], backups }),
+    readBarrier: { caughtUp: true },
+    lease: { token, open: true },
+    isServerUp: () => true,
+    backupAccess: {
+      install: async () => undefined,
+      archiver: async () => ({ command: "", archivedAtMs: null }),
+      async sync(_request: unknown, _signal: AbortSignal, onRecorded: () => void) {
+        await sleep(clock, 10_500);
+        onRecorded();
+        await new Promise(() => undefined);
+      },
+      backup() {
+        startedAtMs = clock.now();
+        return new Promise(() => undefined);
+      },
+    },
+  } as unknown as KeeperContext);
+  for (let second = 0; second < 20; second++) {
+    keeper.poll();
+    await clock.advance(1000);
+  }
+  assert.equal(startedAtMs, 11_000);
+});

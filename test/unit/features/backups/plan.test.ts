@@ -5,9 +5,10 @@ import { chooseExpiry, type Retention, undoMs } from "../../../../src/features/b
 import { listContents, rangeOf } from "../../../../src/features/backups/state/listing.js";
 import { isForeign, rivalOf } from "../../../../src/features/backups/state/ownership.js";
 import { choosePlan, type Stop } from "../../../../src/features/backups/state/plan.js";
+import { ArchivedSegments } from "../../../../src/features/backups/state/segments.js";
 import { parseTarget } from "../../../../src/features/backups/state/target.js";
 import { labelZone } from "../../../../src/features/backups/tasks/backup.js";
-import { whyTooOld } from "../../../../src/features/backups/tasks/pgbackrest.js";
+import { sftpFaultsOf, whyTooOld } from "../../../../src/features/backups/tasks/pgbackrest.js";
 
 const hourMs = 3_600_000;
 const lsn = (segment: number) => `0/${segment.toString(16).toUpperCase()}000100`;
@@ -19,6 +20,16 @@ function backup(label: string, timeline: number, segment: number, hour = segment
   return { label, kind: "full", timeline, ...position, bytes: 1, storedBytes: 1, job: null };
 }
 
+type Times = Map<number, Map<number, number>>;
+
+/** @param times by timeline and segment. Each timeline has one directory. */
+function segmentsOf(times: Times): ArchivedSegments {
+  const directories = [...times].map(
+    ([timeline, times]) => [`0000000${timeline}00000000`, { listedAtMs: 0, isRemembered: false, times }] as const,
+  );
+  return new ArchivedSegments(new Map(directories), 2 ** 24);
+}
+
 /** A failover in segment 4 lost the backup "lost". At hour 10, a restore went back to segment 3. */
 function repository(missing = 0) {
   const archived = (from: number, to: number, delay = 0) =>
@@ -27,6 +38,11 @@ function repository(missing = 0) {
         .filter((segment) => segment !== missing)
         .map((segment) => [segment, (segment + delay) * hourMs]),
     );
+  const times: Times = new Map([
+    [1, archived(1, 5)],
+    [2, archived(4, 10)],
+    [3, archived(3, 6, 8)],
+  ]);
   const database: StoredDatabase = {
     archiveId: "15-1",
     major: 15,
@@ -34,15 +50,11 @@ function repository(missing = 0) {
     segmentBytes: 2 ** 24,
     superuser: "postgres",
     backups: [backup("first", 1, 2), backup("lost", 1, 5), backup("second", 2, 7), backup("third", 3, 5, 13)],
-    segments: new Map([
-      [1, archived(1, 5)],
-      [2, archived(4, 10)],
-      [3, archived(3, 6, 8)],
-    ]),
+    segments: segmentsOf(times),
   };
   const abandoned = { database, timeline: 2, forks: [{ timeline: 1, lsn: lsn(4) }], startedAtMs: 0 };
   const current = { database, timeline: 3, forks: [{ timeline: 1, lsn: lsn(3) }], startedAtMs: 10 * hourMs };
-  return { databases: [database], branches: [abandoned, current], newestTimeline: 3, abandoned };
+  return { databases: [database], branches: [abandoned, current], newestTimeline: 3, abandoned, times };
 }
 
 function chosen(stop: Stop, contents = repository()): string {
@@ -71,15 +83,14 @@ test("damaged WAL ends the range of the histories that contain it, until the nex
 
 /** At hour 12, force-quorum began timeline 4 in segment 11, which timeline 2 and its short-lived successor never completed. */
 function afterForceQuorum(ofSuccessor = [11, 12], lastOfOld = 10) {
-  const { abandoned } = repository();
-  const segments = new Map(abandoned.database.segments);
-  segments.set(2, new Map([...(segments.get(2) ?? []), [lastOfOld, 10 * hourMs]]));
-  segments.set(4, new Map(ofSuccessor.map((segment) => [segment, 13 * hourMs])));
-  const database = { ...abandoned.database, segments };
+  const { abandoned, times } = repository();
+  times.get(2)?.set(lastOfOld, 10 * hourMs);
+  times.set(4, new Map(ofSuccessor.map((segment) => [segment, 13 * hourMs])));
+  const database = { ...abandoned.database, segments: segmentsOf(times) };
   const forks = [...abandoned.forks, { timeline: 2, lsn: lsn(11) }, { timeline: 3, lsn: lsn(11) }];
   const old = { ...abandoned, database };
   const branches = [old, { database, timeline: 4, forks, startedAtMs: 12 * hourMs }];
-  return { databases: [database], branches, newestTimeline: 4, abandoned: old };
+  return { databases: [database], branches, newestTimeline: 4, abandoned: old, times };
 }
 
 test("a time just before force-quorum is restored along the new cluster's timeline, and is listed", () => {
@@ -271,4 +282,10 @@ test("an incremental backup neither counts toward the retention nor expires on i
   const incremental = (full: BackupSet): BackupSet => ({ ...full, label: `${full.label}_later`, kind: "incr" });
   Object.assign(database ?? {}, { backups: database?.backups.flatMap((full) => [full, incremental(full)]) });
   assert.equal(expired(2, {}, contents), "first,lost");
+});
+
+test("each fault of pgBackRest with SFTP is named until the version that fixes it", () => {
+  assert.match(sftpFaultsOf("2.50") ?? "", /^pgBackRest 2\.50 is very slow .*, and cannot replace a file/);
+  assert.match(sftpFaultsOf("2.52.1") ?? "", /^pgBackRest 2\.52\.1 cannot replace a file/);
+  assert.deepEqual(["2.53", "2.55.1"].map(sftpFaultsOf), [null, null]);
 });
