@@ -6,13 +6,14 @@
 %global _build_id_links none
 # The private runtime must neither satisfy other packages' dependencies nor depend on a system Node.js.
 %global __requires_exclude_from ^(@PKGLIBDIR@/pg_replica_runtime|@AGENT_DIR@|/usr/share/doc)/
+# "AutoProv: no" would also drop config(NAME), which the package itself requires because of its configuration file.
+%global __provides_exclude_from ^/
 
 Name: @NAME@
 Version: @VERSION@
 Release: @RELEASE@%{?dist}
 Summary: Consensus-driven failover for PostgreSQL @MAJOR@
 License: PostgreSQL AND MIT AND ISC AND Apache-2.0
-AutoProv: no
 Provides: bundled(nodejs) = @NODE_VERSION@
 Requires: postgresql@MAJOR@-server, glibc >= @GLIBC@, libgcc, libstdc++, openssl, util-linux@MORE_DEPENDS@
 Recommends: iproute

@@ -3,13 +3,13 @@
 %global __os_install_post %{nil}
 %global _build_id_links none
 %global __requires_exclude_from ^(@PKGLIBDIR@/pg_replica_runtime|@AGENT_DIR@|/usr/share/doc)/
+%global __provides_exclude_from ^/
 
 Name: @NAME@
 Version: @VERSION@
 Release: @RELEASE@%{?dist}
 Summary: Proxy from an application's host to a pg_replica cluster
 License: PostgreSQL AND MIT AND ISC AND Apache-2.0
-AutoProv: no
 Provides: bundled(nodejs) = @NODE_VERSION@
 Requires: haproxy >= 2.6, pgbouncer >= 1.18, glibc >= @GLIBC@, libgcc, libstdc++, openssl@MORE_DEPENDS@
 Requires(pre): shadow-utils

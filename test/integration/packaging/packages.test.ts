@@ -84,6 +84,15 @@ test("the RPM uses PGDG's names and directories, and does not depend on Node.js"
   }
 });
 
+test("each RPM provides what it requires of itself, and none of its libraries", () => {
+  for (const file of [rpm, proxyRpm]) {
+    const query = (option: string) => run("rpm", ["--dbpath", join(directory, "rpmdb"), "-qp", option, file]);
+    const [own = ""] = /^config\(.*/m.exec(query("--requires")) ?? assert.fail("no configuration file");
+    assert(query("--provides").split("\n").includes(own), own);
+    assert.doesNotMatch(query("--provides"), /\.so/);
+  }
+});
+
 test("the packages for an application's host need no server, and share no file with a server's package", () => {
   const query = (option: string) => run("rpm", ["--dbpath", join(directory, "rpmdb"), "-qp", option, proxyRpm]);
   const debFiles = run("dpkg-deb", ["-c", proxyDeb]).replace(/^d.*\n/gm, "");
