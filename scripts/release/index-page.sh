@@ -28,7 +28,7 @@ END
 rpm_section() {
   cat <<END
 <h2>RPM systems</h2>
-<p>These packages need PostgreSQL from the PGDG repository. They were built on Debian, and have not been tested with dnf.</p>
+<p>These packages need PostgreSQL from the PGDG repository. They were built on Debian, and have never run on a Red Hat system.</p>
 <pre>curl -fsSL -o /etc/yum.repos.d/pg_replica.repo $base_url/rpm/pg_replica.repo
 dnf list --available 'pg_replica*'</pre>
 END

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createReadStream, mkdirSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import type { AddressInfo, Server as Listener } from "node:net";
-import { join, normalize } from "node:path";
+import { dirname, join, normalize } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { cache, execute, shell } from "./machine.js";
@@ -19,6 +19,10 @@ export async function createKey(file: string, passphrase = ""): Promise<void> {
   await promisify(execFile)("bash", ["-euc", script, "bash", file, passphrase]);
 }
 
+function buildOptions(revision: number): string[] {
+  return ["--all", "--fast", `--release=${revision}`, `--runtime=${dirname(dirname(process.execPath))}`];
+}
+
 export class Repository {
   readonly #directory: string;
   readonly #servers: Server[] = [];
@@ -31,22 +35,30 @@ export class Repository {
 
   /** @param files packages whose revision names their release of Debian, as in 1.deb12 */
   static withPackages(files: readonly string[]): Promise<Repository> {
-    return Repository.#create((repository) => createKey(repository.key), files);
+    return Repository.#create((repository) => createKey(repository.key), ["--no-build", ...files]);
+  }
+
+  /** Builds a complete release of the working tree, with this machine's PostgreSQL and Node.js. */
+  static withBuild(): Promise<Repository> {
+    return Repository.#create((repository) => createKey(repository.key), buildOptions(1));
   }
 
   /** @param directory has the folder `public`, which is copied, and its key `secret.asc` */
   static copyOf(directory: string): Promise<Repository> {
-    return Repository.#create((repository) => execute(["cp", "-alT", directory, repository.#directory]), []);
+    return Repository.#create(
+      (repository) => execute(["cp", "-alT", directory, repository.#directory]),
+      ["--no-build"],
+    );
   }
 
-  static async #create(fill: (repository: Repository) => Promise<unknown>, files: readonly string[]) {
+  static async #create(fill: (repository: Repository) => Promise<unknown>, releaseArguments: readonly string[]) {
     const repository = new Repository();
     try {
       await fill(repository);
       const server = repository.#newServer();
       await once(server.listen(0, "127.0.0.1"), "listening");
       repository.#port = (server.address() as AddressInfo).port;
-      await repository.#publish(files);
+      await repository.#publish(releaseArguments);
       return repository;
     } catch (error) {
       repository.close();
@@ -98,9 +110,14 @@ export class Repository {
         perl -pi -e 's/^(Version: .*-)(\\d+)/$1 . ($2 + 1)/e' files/DEBIAN/control
         dpkg-deb -Znone --build files update.deb >&2; dpkg-deb --field update.deb Version`),
     );
-    await this.#publish([join(work, "update.deb")]);
+    await this.#publish(["--no-build", join(work, "update.deb")]);
     rmSync(work, { recursive: true });
     return version;
+  }
+
+  /** Builds the working tree again, under a higher revision. */
+  async publishBuild(revision: number): Promise<void> {
+    await this.#publish(buildOptions(revision));
   }
 
   close(): void {
@@ -114,9 +131,9 @@ export class Repository {
   }
 
   /** The packages of a test include whichever Node.js the machine has. */
-  async #publish(files: readonly string[]): Promise<void> {
+  async #publish(releaseArguments: readonly string[]): Promise<void> {
     const options = ["--key", this.key, "--base-url", this.url, "--output", this.folder];
-    await execute(["scripts/release.sh", "--no-build", "--skip-node-check", ...options, ...files]);
+    await execute(["scripts/release.sh", "--skip-node-check", ...options, ...releaseArguments]);
   }
 
   #newServer(): Server {

@@ -1,5 +1,5 @@
 // Installs a release's RPMs on Debian, with links in place of PGDG's directories. This tests their signatures, files and
-// scripts, and that dnf accepts the repository. It does not test their dependencies or SELinux.
+// scripts, and that dnf accepts the repository. dnf.test.ts installs them with their dependencies.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { debian12, freshImage, on } from "./images.js";
