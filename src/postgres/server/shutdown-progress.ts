@@ -40,7 +40,7 @@ type Named = Pick<ServerProcess, "kind" | "title" | "sentLsn">;
 /** Returns null for a process that outlasts the others or is not the server's, as in a container. */
 export function parseTitle(line: string): Named | null {
   const title = /^postgres: (?:.*: )?(.*)$/.exec(line)?.[1];
-  if (title === undefined || /^(logger|stats collector|io worker( \d+)?|pg_replica log relay)$/.test(title))
+  if (title === undefined || /^((sys)?logger|stats collector|io worker( \d+)?|pg_replica log relay)$/.test(title))
     return null;
   // A session's title begins with the name of its role, which may be any of these words.
   if (/^checkpointer( +performing .*)?$/.test(title)) return { kind: "checkpointer", title, sentLsn: null };

@@ -131,6 +131,9 @@ test("the processes are recognized by their titles", async () => {
     "the WAL sender to show its position",
     () => compareLsn(ofKind("walsender")[0]?.sentLsn ?? "0/0", lsn) >= 0,
   );
+  // A shutdown does not wait for these.
+  const lasting = ofKind("other").filter(({ title }) => /logger|collector|\bio\b/i.test(title));
+  assert.deepEqual(lasting, []);
   const startupPid = await standby.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'");
   assert.equal(findStartupProcess(standby.pgdata), startupPid);
 });

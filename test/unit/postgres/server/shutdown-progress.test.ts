@@ -13,6 +13,7 @@ test("a process of a stopping server is recognized by its title, with or without
     ["archiver shop [local] idle", "other"],
     ["logger shop [local] idle", "other"],
     ["logger", undefined],
+    ["syslogger", undefined],
     ["stats collector", undefined],
     ["io worker 2", undefined],
   ] as const) {
