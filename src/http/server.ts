@@ -1,6 +1,10 @@
 /** The HTTP endpoint of a node (pg_replica.http_port): health checks, cluster state and metrics. */
 import { createServer, type RequestListener, type Server } from "node:http";
-import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
+import {
+  createServer as createTlsServer,
+  type Server as TlsServer,
+  type ServerOptions as TlsServerOptions,
+} from "node:https";
 import type { Server as Entrance, Socket } from "node:net";
 import type { NodeView } from "../control/view/node-view.js";
 import { ConnectionLimiter } from "../transport/connection-limiter.js";
@@ -8,7 +12,7 @@ import type { TlsFiles } from "../transport/credentials.js";
 import { closeAll, listen } from "../transport/listener.js";
 import { TlsQueue } from "../transport/tls-queue.js";
 import { createListener } from "./listener.js";
-import { memberSniCallback } from "./member-tls.js";
+import { asksForMember, memberSniCallback } from "./member-tls.js";
 import type { AppOptions } from "./reads.js";
 
 export interface HttpServerOptions {
@@ -65,15 +69,17 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   const listener = createListener(options);
   const isTls = options.tls !== undefined && options.tls !== null;
   let server = makeServer(options, listener);
-  /** Serves the TLS connections of a port that otherwise speaks plain HTTP. It is created for the first one. */
-  let secondServer: TlsServer | undefined;
-  const startPlain = (socket: Socket) => void server.emit("connection", socket);
+  /** Shows the member's certificate, and accepts no client's. It is created for the first such connection. */
+  let memberServer: TlsServer | undefined;
+  const startMember = (socket: Socket) => {
+    const SNICallback = memberSniCallback(() => options.memberTls?.() ?? null);
+    memberServer ??= makeTlsServer(options, { SNICallback }, listener);
+    memberServer.emit("connection", socket);
+  };
+  const start = (socket: Socket) => void server.emit("connection", socket);
   const queue = new TlsQueue({
-    start(socket) {
-      if (!isTls) secondServer ??= makeTlsServer(options, listener);
-      (secondServer ?? server).emit("connection", socket);
-    },
-    ...(!isTls && { onPlain: startPlain }),
+    start: (socket) => (isTls && !asksForMember(socket) ? start(socket) : startMember(socket)),
+    ...(!isTls && { onPlain: start }),
     timeoutMs: options.requestTimeoutMs ?? requestTimeoutMs,
   });
   let entrances: readonly Entrance[] = [];
@@ -86,7 +92,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
         onSocket: (socket) => {
           if (limiter.admit(socket) === null) return;
           if (isTls || options.memberTls?.()) queue.add(socket);
-          else startPlain(socket);
+          else start(socket);
         },
         onProblem: (text) => options.onRequestError(`HTTP endpoint: ${text}`),
       });
@@ -103,7 +109,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
     stop: async () => {
       const closed = closeAll(entrances);
       server.close();
-      secondServer?.close();
+      memberServer?.close();
       limiter.clear();
       await closed;
     },
@@ -112,7 +118,8 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
 
 /** Creates a server that does not listen. It receives the connections that the limiter admits. */
 export function makeServer(options: HttpServerOptions, listener = createListener(options)): Server | TlsServer {
-  return options.tls ? makeTlsServer(options, listener) : timed(createServer(limitsOf(options), listener));
+  const { tls } = options;
+  return tls ? makeTlsServer(options, tls, listener) : timed(createServer(limitsOf(options), listener));
 }
 
 function limitsOf({ requestTimeoutMs: timeoutMs = requestTimeoutMs }: HttpServerOptions) {
@@ -126,21 +133,18 @@ function limitsOf({ requestTimeoutMs: timeoutMs = requestTimeoutMs }: HttpServer
   };
 }
 
-/** Without `options.tls`, it accepts only the clients that ask for the member's certificate. */
-function makeTlsServer(options: HttpServerOptions, listener: RequestListener): TlsServer {
-  const { tls, memberTls } = options;
+function makeTlsServer(options: HttpServerOptions, tls: TlsServerOptions, listener: RequestListener): TlsServer {
   const limits = limitsOf(options);
   const server = createTlsServer(
     {
       ...limits,
       ...tls,
-      ...(memberTls && { SNICallback: memberSniCallback(memberTls) }),
       // Without a list, Node.js would load its own CA certificates, which take memory and are never used.
-      ca: tls?.ca ?? [],
+      ca: tls.ca ?? [],
       minVersion: "TLSv1.2",
       handshakeTimeout: limits.requestTimeout,
       // A missing or untrusted certificate leaves the client unauthenticated, because health checks have none.
-      requestCert: tls?.ca !== undefined,
+      requestCert: tls.ca !== undefined,
       rejectUnauthorized: false,
     },
     listener,
