@@ -2,7 +2,7 @@
 import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { X509Certificate } from "node:crypto";
+import { generateKeyPairSync, X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import http from "node:http";
@@ -12,7 +12,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, type TestContext, test } from "node:test";
 import { freePort } from "../../../../src/cli/demo/free-ports.js";
-import { findRoute, pollRoute } from "../../../../src/features/proxy/cli/nodes/route-client.js";
+import type { ControllerSettings } from "../../../../src/features/proxy/cli/directory/files.js";
+import { findRoute, pollRoute, routePoller } from "../../../../src/features/proxy/cli/nodes/route-client.js";
 import type { Route } from "../../../../src/features/proxy/state/route.js";
 import { memberServerName } from "../../../../src/http/member-tls.js";
 import { createHttpServer, type HttpServerOptions } from "../../../../src/http/server.js";
@@ -43,8 +44,12 @@ function companyAuthority(): Authority {
   return { key, pem: String(execFileSync("openssl", ["req", "-x509", "-key", save(key), "-subj", "/CN=company"])) };
 }
 
-async function certify({ pem, key: caKey }: Authority, name: string, host = "10.0.0.1"): Promise<TlsFiles> {
-  const key = generateKey();
+async function certify(
+  { pem, key: caKey }: Authority,
+  name: string,
+  host = "10.0.0.1",
+  key = generateKey(),
+): Promise<TlsFiles> {
   const issuer = { ca: save(pem), caKey: save(caKey) };
   return { ca: pem, key, cert: await issueCertificate(issuer, await createRequest(save(key)), { name, host }) };
 }
@@ -106,6 +111,38 @@ test("an HTTPS port keeps its own certificate for others, and a member's certifi
   assert.equal(await statusOf(https.get(`${url}/cluster`, tls)), 200);
   const asMember = { ...member, servername: memberServerName, checkServerIdentity: () => undefined };
   assert.equal(await statusOf(https.get(`${url}/cluster`, asMember)), 403);
+});
+
+test("an HTTPS port shows each client its certificate, whichever of the two has an RSA key", async (t) => {
+  const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
+  const rsa = String(privateKey.export({ type: "pkcs8", format: "pem" }));
+  for (const [memberKey, httpsKey] of [
+    [rsa, undefined],
+    [undefined, rsa],
+  ]) {
+    const tls = await certify(companyAuthority(), "web", "127.0.0.1", httpsKey);
+    const { url } = await startNode(t, await certify(ours, "db1", "10.0.0.1", memberKey), { tls });
+    assert.deepEqual(await pollRoute(url, trusting(ours, url), report), route);
+    assert.equal(await statusOf(https.get(`${url}/primary`, { ca: tls.ca })), 200);
+  }
+});
+
+test("a plain poll that is still open at the change to TLS is not believed, and is repeated with TLS", async (t) => {
+  type Poll = { isPlain: boolean; sayUnchanged(): boolean };
+  const lateWords = [async () => ({ ...route, revision: "late" }), (poll: Poll) => new Promise(poll.sayUnchanged)];
+  for (const sayLate of lateWords) {
+    let settings: ControllerSettings;
+    const command = async (_: string, args: unknown) => {
+      if (!(args as Poll).isPlain) return route;
+      settings = trusting(ours, url);
+      return sayLate(args as Poll);
+    };
+    const writes = { isConfigured: () => false, token: async () => null, command };
+    const { url } = await startNode(t, await certify(ours, "db1"), { writes });
+    settings = { ...trusting(ours, url), trust: undefined };
+    const poll = routePoller(url, () => settings);
+    assert.deepEqual(await poll(report, () => assert.fail("the plain connection has confirmed a route")), route);
+  }
 });
 
 test("a server that speaks plain HTTP gets no key, and its route is not believed", async (t) => {

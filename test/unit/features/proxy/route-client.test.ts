@@ -73,9 +73,9 @@ async function silentAgent(t: TestContext, passesSigns: boolean): Promise<() => 
       if (!canWait) response.end(JSON.stringify(route));
       else if (passesSigns) response.writeProcessing();
     }),
+    () => ({ key: "key" }) as ControllerSettings,
   );
-  const next = () =>
-    poll({ key: "key" } as ControllerSettings, { name: "p", revision: "1", state: "serving" }, () => {});
+  const next = () => poll({ name: "p", revision: "1", state: "serving" }, () => {});
   return async () => {
     let count = 0;
     await assert.rejects(async () => {

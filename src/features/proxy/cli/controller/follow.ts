@@ -218,14 +218,14 @@ class Controller {
 
   async #poll(agent: string): Promise<void> {
     const subject = pollSubject(agent);
-    const poll = routePoller(agent);
+    const poll = routePoller(agent, () => this.#settings);
     let report = this.#report;
     let repeat = () => {};
     this.#polled.add(agent);
     while (this.#settings.agents.includes(agent)) {
       const { key } = this.#settings;
       try {
-        const { authorities, ...rest } = await poll(this.#settings, { ...report, ...this.#proxy.report }, repeat);
+        const { authorities, ...rest } = await poll({ ...report, ...this.#proxy.report }, repeat);
         // Only a node that the present CA vouches for may name the next one.
         const route: Route = agent.startsWith("https:") ? { ...rest, authorities } : rest;
         // A node that lags may still accept a revoked key.

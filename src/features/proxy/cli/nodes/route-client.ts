@@ -8,7 +8,7 @@ import { describeError } from "../../../../cli/errors.js";
 import { bracketed } from "../../../../control/api/view.js";
 import { errorCode } from "../../../../transport/errors.js";
 import { lookup } from "../../../../transport/lookup.js";
-import { type PoolerReport, type Route, routeExpiryMs } from "../../state/route.js";
+import { outdatedRevision, type PoolerReport, type Route, routeExpiryMs } from "../../state/route.js";
 import type { ClusterTrust } from "../../state/trust.js";
 import { type ControllerSettings, parseJson, trustSchema } from "../directory/files.js";
 import { MemberAgent, NotMemberError } from "./member-connection.js";
@@ -68,6 +68,8 @@ class UnknownKeyError extends Error {}
 /** The primary has rejected the key. Any other node may just not know it yet. */
 export class RevokedKeyError extends UnknownKeyError {}
 class SilenceError extends Error {}
+/** The poll's connection was verified with CAs that have since been replaced, or was not verified at all. */
+class OutdatedTrustError extends Error {}
 
 export class NoRouteError extends Error {
   /** True if an agent has answered, but the key or its certificate was not accepted. Waiting would not help then. */
@@ -86,7 +88,7 @@ export class NoRouteError extends Error {
 
 /**
  * A trial makes a connection of its own. Other polls keep using theirs, however old it is.
- * @param onUnchanged is called whenever the agent confirms its last route, and keeps the poll open
+ * @param onUnchanged is called whenever the agent confirms its last route, and keeps the poll open. If it throws, the poll fails.
  */
 export async function pollRoute(
   agent: string,
@@ -104,7 +106,12 @@ export async function pollRoute(
       .on("error", (error) => reject(signal.aborted ? new SilenceError("the agent does not answer") : error))
       .on("information", () => {
         timer.refresh();
-        onUnchanged?.();
+        try {
+          onUnchanged?.();
+        } catch (error) {
+          reject(error);
+          silence.abort();
+        }
       })
       .end(JSON.stringify({ ...report, canWait: onUnchanged !== undefined }));
   });
@@ -141,20 +148,30 @@ function openRequest(
 /**
  * Returns a `pollRoute` for one agent's successive polls. An intermediary such as Envoy drops "102 Processing", so after a silence
  * some polls ask for prompt answers. Those cost the agent far more, so their number grows only if no such status gets through.
+ *
+ * A peer can keep a poll open for as long as it likes. If the CAs change meanwhile, its answer is dropped and the poll is repeated.
  */
-export function routePoller(agent: string) {
+export function routePoller(agent: string, currentSettings: () => ControllerSettings) {
   let shortPollsLeft = 0;
   let silences = 0;
-  return async (settings: ControllerSettings, report: PoolerReport, onUnchanged: () => void): Promise<Route> => {
+  return async function poll(report: PoolerReport, onUnchanged: () => void): Promise<Route> {
+    const settings = currentSettings();
+    const requireSameCa = () => {
+      if (currentSettings().trust?.ca !== settings.trust?.ca) throw new OutdatedTrustError();
+    };
     const noteUnchanged = () => {
+      requireSameCa();
       silences = 0;
       onUnchanged();
     };
     try {
       const route = await pollRoute(agent, settings, report, shortPollsLeft > 0 ? undefined : noteUnchanged);
+      requireSameCa();
       if (shortPollsLeft > 0) shortPollsLeft--;
       return route;
     } catch (error) {
+      if (error instanceof OutdatedTrustError)
+        return poll({ ...report, revision: outdatedRevision(report.revision) }, onUnchanged);
       if (shortPollsLeft === 0 && error instanceof SilenceError) shortPollsLeft = shortPollsFactor ** ++silences;
       throw error;
     }
