@@ -118,6 +118,8 @@ export interface Network {
   authorities?(): string;
   /** The CAs with which the members verify one another, as PEM text. Null if they do not require TLS. */
   peerCa?(): string | null;
+  /** True if this node's server does not show its clients the certificate that the agent shows its peers. */
+  servesOtherCertificate?(): boolean;
 }
 
 /** The state directory. Writes are atomic, and durable when they resolve. */

@@ -47,6 +47,7 @@ export function memberFor(feature: AgentFeature, node: FeatureMember, clock: Clo
       isAuthenticated: () => network.isAuthenticated(),
       authorities: () => network.authorities?.() ?? "",
       peerCa: () => network.peerCa?.() ?? null,
+      servesOtherCertificate: () => network.servesOtherCertificate?.() ?? false,
     },
     server: {
       inspect: (text, values) => node.server.inspect(text, values),

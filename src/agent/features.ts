@@ -89,7 +89,7 @@ export interface FeatureMember extends NodeContext {
   readonly access: FeatureAccess;
   readonly network: Pick<
     Network,
-    "request" | "addressesOf" | "whyNoPrimary" | "isAuthenticated" | "authorities" | "peerCa"
+    "request" | "addressesOf" | "whyNoPrimary" | "isAuthenticated" | "authorities" | "peerCa" | "servesOtherCertificate"
   >;
   readonly server: Pick<LocalServer, "inspect" | "writeRecord" | "loginRoles">;
   readonly startedAtMs: number;

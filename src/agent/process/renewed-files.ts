@@ -22,6 +22,7 @@ export class RenewedFiles {
   readonly #queue = new Queue();
   #isPolling = false;
   #serverFiles: readonly string[] = [];
+  #servesOtherCertificate = false;
   #changedServerFile: string | undefined;
   /** Why the files were not loaded. It applies until a reload replaces `kept`. */
   #deferred: { readonly finding: Finding; readonly kept: Credentials } | null = null;
@@ -33,6 +34,11 @@ export class RenewedFiles {
 
   get findings(): Finding[] {
     return this.#deferred?.kept === this.files.credentials ? [this.#deferred.finding] : [];
+  }
+
+  /** See `Network.servesOtherCertificate`. */
+  get servesOtherCertificate(): boolean {
+    return this.#servesOtherCertificate;
   }
 
   /** Call before the agent first reads its files. The server's may have been replaced while no agent was running. */
@@ -63,6 +69,8 @@ export class RenewedFiles {
     this.#serverFiles = this.agent.hasServer
       ? serverTlsFiles(server.pgdata, (await readStartSettings(server)).values)
       : [];
+    const [served] = this.#serverFiles;
+    this.#servesOtherCertificate = this.agent.hasServer && served !== resolve(server.pgdata, config.tlsCertFile);
     const peer = [config.secretFile, config.tlsCertFile, config.tlsKeyFile, config.tlsCaFile];
     const http = [config.httpTlsCertFile, config.httpTlsKeyFile, config.httpTlsCaFile];
     const own = [...peer, ...http].filter((file) => file !== "").map((file) => resolve(server.pgdata, file));

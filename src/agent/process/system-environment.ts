@@ -269,6 +269,7 @@ function sockets(
     certificateEndMs: () => files.certificateEndMs,
     authorities: () => files.authorities,
     peerCa: () => files.peerCa,
+    servesOtherCertificate: () => renewed.servesOtherCertificate,
   };
   const provisioning = new Provisioning(agent, network, () => files.readAgain());
   const renewed = new RenewedFiles(agent, files);

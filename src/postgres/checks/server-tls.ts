@@ -20,7 +20,7 @@ type Setting = keyof typeof defaults;
 
 export const revocationSettings = ["ssl_crl_file", "ssl_crl_dir"] as const;
 
-/** The files that the server reads at each reload. */
+/** The files that the server reads at each reload, beginning with its certificate. */
 export function serverTlsFiles(pgdata: string, values: StartSettings["values"]): string[] {
   const files = Object.entries(defaults).map(([setting, standard]) => values.get(setting) ?? standard);
   return isOn(values, "ssl") ? files.filter((file) => file !== "").map((file) => resolve(pgdata, file)) : [];

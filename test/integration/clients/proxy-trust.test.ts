@@ -115,6 +115,19 @@ withMachines("a proxy's trust in its cluster", () => {
     assert.match(await node.run(command, { status: 2 }), keys);
   });
 
+  test("PgBouncer stops verifying a single node for as long as that has a certificate from another CA", async () => {
+    const mode = `grep -c verify-ca ${directory}/version.ini || true`;
+    await node.run(`cd /var/lib/postgresql; runuser -u postgres -- openssl req -x509 -newkey ec -nodes -subj /CN=db \
+      -pkeyopt ec_paramgen_curve:prime256v1 -keyout own.key -out own.crt`);
+    await node.sql(`ALTER SYSTEM SET ssl_cert_file = '/var/lib/postgresql/own.crt';
+      ALTER SYSTEM SET ssl_key_file = '/var/lib/postgresql/own.key'; SELECT pg_reload_conf()`);
+    await web.waitForCommand(mode, /^0$/);
+    await web.waitForCommand(psql(pooledUrl), /^answered$/);
+    await node.sql("ALTER SYSTEM RESET ssl_cert_file; ALTER SYSTEM RESET ssl_key_file; SELECT pg_reload_conf()");
+    await web.waitForCommand(mode, /^1$/);
+    await expectBothAddresses(web);
+  });
+
   test("a rotation of the CA fails no write, although PgBouncer logs in for each", async () => {
     await web.run(`echo 'server_lifetime = 0' >> ${directory}/local.ini; kill -HUP $(cat ${directory}/pgbouncer.pid)
       (until [ -e /run/stop ]; do ${psql(pooledUrl, "INSERT INTO writes DEFAULT VALUES")} || true; done; echo ended) &> /run/writes &`);

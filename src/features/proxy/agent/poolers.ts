@@ -40,7 +40,7 @@ export interface PoolersOptions extends NodeContext, Components {
   readonly server: PoolerSweepOptions["server"] & PoolerCheckOptions["server"];
   /** The agent's start, if that was earlier. */
   readonly startedAtMs?: number;
-  readonly network?: Pick<Network, "authorities" | "peerCa">;
+  readonly network?: Pick<Network, "authorities" | "peerCa" | "servesOtherCertificate">;
   readonly ownNode?: OwnNode | undefined;
   /** Contains the errors of `ownNode`, without which the route to the primary still works. */
   readonly ownNodePart?: Pick<OptionalPart, "run" | "isFailing">;

@@ -8,14 +8,15 @@ import { predatesMemberTls } from "../state/older-releases.js";
 import { type ClusterTrust, isSameTrust } from "../state/trust.js";
 
 export interface TrustOfferOptions extends Pick<NodeContext, "config" | "gossip" | "state"> {
-  readonly network?: Pick<Network, "peerCa">;
+  readonly network?: Pick<Network, "peerCa" | "servesOtherCertificate">;
 }
 
 export class TrustOffer {
   readonly #options: TrustOfferOptions;
   #trust: ClusterTrust | undefined;
-  /** The members that `#trust` was made for. */
+  /** What `#trust` was made for. */
   #members: readonly Member[] = [];
+  #servesOtherCertificate = false;
   #revision = 0;
 
   constructor(options: TrustOfferOptions) {
@@ -44,20 +45,29 @@ export class TrustOffer {
     const { network, state, config } = this.#options;
     const ca = network?.peerCa?.() ?? undefined;
     const { members } = state();
-    if (ca === this.#trust?.ca && members === this.#members) return;
-    const trust = ca === undefined ? undefined : trustOf(ca, members, config().tlsCaFile);
+    const servesOther = network?.servesOtherCertificate?.() ?? false;
+    if (ca === this.#trust?.ca && members === this.#members && servesOther === this.#servesOtherCertificate) return;
+    const trust = ca === undefined ? undefined : trustOf(ca, members, config().tlsCaFile, servesOther);
     if (!isSameTrust(trust, this.#trust)) this.#revision++;
     this.#trust = trust;
     this.#members = members;
+    this.#servesOtherCertificate = servesOther;
   }
 }
 
-function trustOf(ca: string, members: readonly Member[], caFile: string): ClusterTrust {
+function trustOf(
+  ca: string,
+  members: readonly Member[],
+  caFile: string,
+  servesOtherCertificate: boolean,
+): ClusterTrust {
   // A server may have a certificate from another CA. If the standbys verify it with this file, then so can the proxies.
-  const coversServers = members.every(({ kind, dsn }) => {
-    if (kind !== "data") return true;
+  const servers = members.filter(({ kind }) => kind === "data");
+  const areVerified = servers.every(({ dsn }) => {
     const parameters = parseConninfo(dsn);
     return /^verify-/.test(parameters.get("sslmode") ?? "") && parameters.get("sslrootcert") === caFile;
   });
+  // Without a standby, nothing notices a connection string that no longer fits the server's certificate.
+  const coversServers = areVerified && (servers.length > 1 || !servesOtherCertificate);
   return { ca, members: members.map(({ name }) => name), coversServers };
 }

@@ -699,3 +699,19 @@ test("the route offers the peers' CA, and says whether it covers the servers and
   assert.equal(coversWith(verifying, "sslmode=verify-full sslrootcert=/company.crt"), false);
   assert.equal(coversWith(verifying, "sslmode=prefer sslrootcert=/ca.crt"), false);
 });
+
+test("the peers' CA does not cover a server without standbys that has been given another certificate", () => {
+  const { state } = agent().cluster;
+  let members = state.members.map((member) => ({ ...member, dsn: "sslmode=verify-full sslrootcert=/ca.crt" }));
+  let servesOther = true;
+  const { offer } = agent(2, {
+    config: () => configOf({ tlsCaFile: "/ca.crt" }),
+    state: () => ({ ...state, members }),
+    network: { peerCa: () => "ca", servesOtherCertificate: () => servesOther },
+  }).poolers;
+  assert.equal(offer.trust?.coversServers, true);
+  members = members.slice(1, 2);
+  assert.equal(offer.trust?.coversServers, false);
+  servesOther = false;
+  assert.equal(offer.trust?.coversServers, true);
+});
