@@ -50,6 +50,8 @@ export class TlsQueue {
       this.#remove(address, socket);
     };
     const ready = () => {
+      // Putting the first byte back makes the socket readable again, so a second look at it could repeat without end.
+      if (this.#waiting.get(address)?.has(socket)) return;
       // The peer closed its side without sending anything.
       if (socket.readableLength === 0) {
         end();

@@ -7,9 +7,10 @@ import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
-import { type AddressInfo, createServer } from "node:net";
+import { type AddressInfo, connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import { after, type TestContext, test } from "node:test";
 import { freePort } from "../../../../src/cli/demo/free-ports.js";
 import type { ControllerSettings } from "../../../../src/features/proxy/cli/directory/files.js";
@@ -101,6 +102,20 @@ test("one port serves a verifying controller, an older controller and a health c
     [false, false, true],
   );
   assert.equal(await statusOf(http.get(`${url}/primary`)), 200);
+});
+
+test("clients that stall after their first byte hold up nobody, and a slow one is answered", async (t) => {
+  const { url, port } = await startNode(t, await certify(ours, "db1"));
+  const sendFirstByte = (byte: string) => {
+    const socket = connect(port, "127.0.0.1").on("error", () => {});
+    t.after(() => socket.destroy());
+    socket.write(byte);
+    return socket;
+  };
+  for (let count = 0; count < 5; count++) sendFirstByte("\x16");
+  const slow = sendFirstByte("G");
+  assert.deepEqual(await pollRoute(url, trusting(ours, url), report), route);
+  assert.match(await text(slow.end("ET /primary HTTP/1.0\r\n\r\n")), /^HTTP\/1.1 200/);
 });
 
 test("an HTTPS port keeps its own certificate for others, and a member's certificate authorizes nothing there", async (t) => {
