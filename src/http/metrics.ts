@@ -169,8 +169,12 @@ const ownMetrics: readonly Metric[] = [
     help: "1 if a majority confirmed this node's state within the last lease period; absent on a removed node.",
     value: ofCluster((view) => flag(view.quorum)),
   },
-  { name: "token_term", help: "Term of the fencing token in force.", value: (view) => view.token?.term ?? null },
-  { name: "token_index", help: "Log index of the fencing token in force.", value: (view) => view.token?.index ?? null },
+  { name: "token_term", help: "Raft term of the current promotion token.", value: (view) => view.token?.term ?? null },
+  {
+    name: "token_index",
+    help: "Log index of the current promotion token.",
+    value: (view) => view.token?.index ?? null,
+  },
   {
     name: "failover_in_progress",
     help: "1 while a new primary is being chosen or promoted.",

@@ -8,13 +8,13 @@ type Description = readonly [section: string, verifies: string];
 const descriptions: Readonly<Record<CheckName, Description>> = {
   address: [
     "operating/nodes.md#addresses-and-identity",
-    "Each node has an address of its own, listens on it, and is not a copy on another machine. After `setup`, it advertises the address and ports that it has.",
+    "Each node has an address of its own, listens on it, and is not a copy on another machine. A node that `setup` created also tells the other nodes its current address and ports.",
   ],
   archive: ["operating/archiving.md#gaps-in-the-archive", "A change of primary would keep all unarchived WAL."],
   archiver: ["reference/checks.md#stalls", "Archiving advances."],
   backup: [
     "operating/backups.md#monitoring",
-    "Backups succeed on schedule, pass their verification and reach the present, and the node can use the repository.",
+    "Backups succeed on schedule and pass their verification, a restore to the present time is possible, and the node can use the repository.",
   ],
   clients: [
     "operating/standby-clusters.md#checking-that-it-is-ready",
@@ -24,7 +24,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   collation: ["operating/upgrades.md#operating-system-upgrades", "The node has the primary's collation versions."],
   compare: [
     "operating/compare.md#if-nodes-differ",
-    "No comparison has found the node's data to be different or unreadable, and its base backup has left no database in doubt.",
+    "No comparison has found the node's data to be different or unreadable, and no database may have been copied wrongly when the node was cloned.",
   ],
   config: ["operating/parameters.md", "The node runs with the cluster configuration."],
   configuration: [
@@ -62,11 +62,11 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   indexes: ["operating/upgrades.md#afterwards", "No index still has to be rebuilt after a major upgrade."],
   lag: [
     "concepts/guarantees.md#data-loss-in-asynchronous-mode",
-    "In asynchronous mode, the primary seldom commits more WAL in a second than a size limit allows.",
+    "In asynchronous mode, the primary seldom commits more WAL in a second than `maximum_lag_on_failover` allows a standby to lack, if that limit applies.",
   ],
   lapses: [
     "reference/connections.md#while-the-lease-has-lapsed",
-    "The lease has lapsed fewer than 10 times in the last hour, the agent's own work has not recently stalled it for half the lease, and `lease_wait` covers `failover_delay`.",
+    "The lease has lapsed fewer than 10 times in the last hour, the agent has not recently been blocked by its own work for half the lease's duration, and `lease_wait` is long enough for `failover_delay`.",
   ],
   latency: ["operating/sites.md", "Round trips take at most a quarter of the lease."],
   link: [
@@ -77,7 +77,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "setup/security.md#the-replication-role",
     "The other servers' ports are open, and replication and rewind logins work.",
   ],
-  loss: ["operating/rejoin.md#lost-commits", "No failover has lost commits, or may have, in the last day."],
+  loss: ["operating/rejoin.md#lost-commits", "No failover in the last day is known or suspected to have lost commits."],
   memory: ["reference/server-configuration.md#memory", "`shared_buffers` fits into the node's memory."],
   node: ["operating/troubleshooting.md#a-node-does-not-start", "The node is up, and streams if it is a standby."],
   operation: ["operating/operations.md#failures", "The newest operation has not failed or stopped advancing."],
@@ -86,7 +86,10 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "Each pooler follows the cluster, accepts and makes new connections, locks no client out, and uses no copies of the passwords.",
   ],
   pools: ["setup/planning.md#sizing", "The proxies' pools cannot together take all of `max_connections`."],
-  priority: ["operating/nodes.md#tags", "No untagged node outranks a tagged one."],
+  priority: [
+    "operating/nodes.md#tags",
+    "No node outranks another only because it has no `failover_priority` tag, and so gets the default of 100.",
+  ],
   reclone: ["operating/rejoin.md#a-node-keeps-its-data", "No automatic rewind or re-clone is being held back."],
   release: [
     "operating/upgrades.md#minimum-releases",
@@ -141,7 +144,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   update: ["operating/restarts.md#package-updates", "The node runs the programs and libraries that are installed."],
   upstream: [
     "operating/standby-clusters.md#checking-that-it-is-ready",
-    "In a standby cluster, the node can follow its source, log in to the upstream, read its archive and admit its nodes, and the upstream retains its WAL. If this cluster would archive WAL, so does the upstream.",
+    "In a standby cluster, the node can follow the upstream, log in to it, read the upstream's archive and admit the upstream's nodes. The upstream retains the WAL that this cluster needs. If this cluster would archive WAL after a promotion, the upstream archives WAL too.",
   ],
   volume: [
     "reference/failure-modes.md#missing-volumes",

@@ -90,7 +90,7 @@ function addSetup(program: Command, terminal: Terminal): void {
     .option("--raft-port <port>", "port for connections between agents (default: 7400)", wholeNumber(1, 65535))
     .option("--http-port <port>", "port for health checks; 0 disables it (default: 8008)", wholeNumber(0, 65535))
     .addOption(
-      new Option("--peers <list>", "on an existing node, where the nodes are after several have moved: name=host,...")
+      new Option("--peers <list>", "on an existing node: the new addresses of several nodes, as name=host,...")
         .argParser(movedPeers)
         .conflicts(["address", "raftPort", "follow"]),
     )
@@ -109,7 +109,7 @@ function addSetup(program: Command, terminal: Terminal): void {
     .option("--tls-key-file <file>", "private key for --tls-cert-file")
     .addHelpText(
       "after",
-      '\nRun "pg_replica setup" as root on the first machine. It prints the command for the others.\nOn an existing node, --address, --peers and the port options move it, and --join adds it again after a removal.',
+      '\nRun "pg_replica setup" as root on the first machine. It prints the command for the others.\nOn an existing node, --address, --peers and the port options change its addresses and ports.\nIf the node has been removed, --join adds it again.',
     );
   for (const feature of cliFeatures.parts) feature.setupOptions?.(setup);
   withInitdbOptions(setup).action(async (flags: SetupFlags) =>

@@ -72,7 +72,7 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
 }
 
 const superviseFlag = "--supervise";
-const superviseText = "then run the node as supervise does, logging to PGDATA.log";
+const superviseText = "afterwards, run the server in the foreground as supervise does, logging to PGDATA.log";
 
 interface SuperviseFlag {
   readonly supervise?: boolean;

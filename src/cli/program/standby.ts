@@ -8,7 +8,7 @@ import type { RoleFlags } from "../standby/flags.js";
 
 export function withUpstream(command: Command): Command {
   return command
-    .option("--upstream <dsn>", "servers to follow: a connection string, or HOST[:PORT],... for the nodes' own login")
+    .option("--upstream <dsn>", "servers to follow: a connection string, or HOST[:PORT],... to log in as the nodes do")
     .option("--upstream-slot <name>", "replication slot to keep on the upstream (default: generated)")
     .option("--restore-command <command>", "shell command that reads the upstream's WAL archive");
 }

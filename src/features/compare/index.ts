@@ -19,7 +19,7 @@ export const compare: Feature = {
     metrics: [
       {
         name: "data_differences",
-        help: "Tables and databases in which `pg_replica compare` has found this node to differ, or that its base backup may have had wrong.",
+        help: "Tables and databases in which `pg_replica compare` has found this node to differ, or that may have been copied wrongly when it was cloned.",
         value: ({ differenceCount = 0 }) => differenceCount,
       },
     ],

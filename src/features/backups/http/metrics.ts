@@ -20,7 +20,7 @@ export const backupMetrics = [
   metric("verified_timestamp_seconds", "When the last successful verification ended.", ({ lastVerification }) =>
     seconds(lastVerification?.atMs),
   ),
-  metric("recoverable", "1 if a backup and the archive together reach the present.", ({ recoverable }) =>
+  metric("recoverable", "1 if a backup and the archive allow a restore to the present.", ({ recoverable }) =>
     Number(recoverable !== null),
   ),
   metric("recoverable_from_timestamp_seconds", "The earliest time that can be restored.", ({ recoverable }) =>
@@ -36,7 +36,7 @@ export const backupMetrics = [
   metric("verification_failed", "1 if the last verification did not complete.", ({ failures }) =>
     Number(failures.some(({ kind }) => kind === "verify")),
   ),
-  metric("overdue", "1 if the scheduled backup or verification has missed two turns.", ({ overdue }) =>
+  metric("overdue", "1 if a backup or verification has missed two scheduled runs.", ({ overdue }) =>
     Number(overdue.length > 0),
   ),
 ];

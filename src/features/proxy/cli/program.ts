@@ -189,7 +189,7 @@ function withProxyOptions(command: Command, userHelp: string): Command {
     .option("--pooled-port <port>", "port of the pooled address (default: 6432)", port)
     .option(
       "--admit <networks>",
-      'give these clients the access of the proxy\'s own address; "none" undoes it',
+      'give clients in these networks all the access that pg_hba.conf gives this host; "none" undoes it',
       parseNetworks,
     )
     .option("-U, --user <roles...>", userHelp, collectList)

@@ -62,7 +62,7 @@ function addRotateCommand(program: Command, terminal: Terminal): void {
     .addArgument(new Argument("[credential...]", "what to replace").choices([...credentials, "all"]))
     .option("--skip <nodes>", "nodes that are down and enroll again later, separated by commas", nodeList)
     .option("--force", "replace the passwords even if other programs are logged in with them")
-    .option("--confirm", "confirm that clients trust the new CA; with a credential, do not wait for them")
+    .option("--confirm", "confirm that clients trust the new CA; when starting a rotation, skip the wait for clients")
     .addOption(
       new Option("--dismiss", "replace nothing, and end doctor's warnings").conflicts(["skip", "force", "confirm"]),
     )
