@@ -90,10 +90,10 @@ _move_subscription="SELECT FROM pg_subscription JOIN pg_database d ON d.oid = su
 # _move_subscribe FROM TO OPTIONS: keeps a subscription that TO already has.
 _move_subscribe() {
   local is_subscriber
-  is_subscriber=$(sql "$1" -c "SELECT EXISTS ($_move_subscription)") || return
+  is_subscriber=$(_move_sql "$1" -c "SELECT EXISTS ($_move_subscription)") || return
   [ "$is_subscriber" = f ] ||
     _move_fail "the $1 side follows the $2 side, so changes would go round in a circle" "This step is already done." || return
-  sql "$2" <<SQL
+  _move_sql "$2" <<SQL
 SELECT NOT EXISTS ($_move_subscription) AS is_missing \gset
 \if :is_missing
 CREATE SUBSCRIPTION moving CONNECTION $(_move_feed "$1" "$(_move_locate "$1")") PUBLICATION moving WITH ($3);
@@ -101,13 +101,16 @@ CREATE SUBSCRIPTION moving CONNECTION $(_move_feed "$1" "$(_move_locate "$1")") 
 SQL
 }
 
-# sql SIDE ARGUMENT...: runs psql on that side's primary.
-sql() { _move_sides "${1:-}" && _move_psql "$1" "$(_move_locate "$1")" "${@:2}"; }
+# _move_sql SIDE ARGUMENT...: runs psql on that side's primary.
+_move_sql() { _move_sides "${1:-}" && _move_psql "$1" "$(_move_locate "$1")" "${@:2}"; }
+
+# sql SIDE ARGUMENT...: the same with the database's own search path, for the operator's statements.
+sql() { _move_path='' _move_sql "$@"; }
 
 # Publishes all tables of the old side by name, which needs no superuser, unless one of them is unfit.
 publish() {
   local findings
-  findings=$(sql old <<'SQL'
+  findings=$(_move_sql old <<'SQL'
 -- These would cancel the copy of a large table, or hide rows from it.
 SELECT format('ALTER ROLE SESSION_USER SET %I = 0', name) FROM pg_settings
   WHERE name IN ('statement_timeout', 'transaction_timeout', 'idle_in_transaction_session_timeout', 'row_security') \gexec
@@ -138,7 +141,7 @@ SQL
     _move_fail "these tables cannot be published" 'Correct them as step 3 describes, and run "publish" again.'
     return
   fi
-  sql old <<'SQL'
+  _move_sql old <<'SQL'
 SELECT 'CREATE PUBLICATION moving FOR TABLE ' || string_agg('ONLY ' || name, ', ') FROM moving.relations WHERE kind = 'r' \gexec
 SQL
 }
@@ -149,8 +152,8 @@ load_schema() { _move_psql new "$(_move_locate new dbname=postgres)" --file sche
 
 # Subscribes the old side to the new one, and drops the subscription without having enabled it.
 try_way_back() {
-  sql new <<<"SELECT format('GRANT CONNECT ON DATABASE %I TO way_back', current_database()) \gexec" &&
-    sql old <<SQL
+  _move_sql new <<<"SELECT format('GRANT CONNECT ON DATABASE %I TO way_back', current_database()) \gexec" &&
+    _move_sql old <<SQL
 CREATE SUBSCRIPTION moving CONNECTION $(_move_feed new "$(_move_locate new)") PUBLICATION moving
   WITH (copy_data = false, enabled = false);
 DROP SUBSCRIPTION moving;
@@ -178,14 +181,14 @@ SQL
     [ "$has_arrived" != t ] || return 0
     sleep 1
     if moved=$(_move_locate "$1") && [ "$moved" != "$source" ]; then
-      sql "$2" <<<"ALTER SUBSCRIPTION moving CONNECTION $(_move_feed "$1" "$moved")" && source=$moved
+      _move_sql "$2" <<<"ALTER SUBSCRIPTION moving CONNECTION $(_move_feed "$1" "$moved")" && source=$moved
     fi
   done
 }
 
 # show_slots SIDE
 show_slots() {
-  sql "${1:-}" -c "SELECT format('%s: %s, retains %s', slot_name,
+  _move_sql "${1:-}" -c "SELECT format('%s: %s, retains %s', slot_name,
       CASE WHEN wal_status = 'lost' THEN 'lost' WHEN active THEN 'active' ELSE 'inactive' END,
       pg_size_pretty(coalesce(pg_current_wal_lsn() - restart_lsn, 0)))
     FROM pg_replication_slots WHERE database = current_database() ORDER BY slot_name"
@@ -195,11 +198,11 @@ show_slots() {
 # These statements run the application's functions as their tables' owners, and those may need the database's search path.
 refresh() {
   local statements
-  statements=$(sql "${1:-}" <<'SQL'
+  statements=$(_move_sql "${1:-}" <<'SQL'
 SELECT format('ANALYZE %s;', name) FROM moving.relations WHERE kind IN ('r', 'p');
 SELECT format('REFRESH MATERIALIZED VIEW %1$s; ANALYZE %1$s;', name) FROM moving.relations WHERE kind = 'm' ORDER BY oid;
 SQL
-  ) && _move_path='' sql "$1" <<<"$statements"
+  ) && sql "$1" <<<"$statements"
 }
 
 # stop_writes SIDE ROLE...
@@ -231,18 +234,18 @@ finish_copy() (
   set -o pipefail
   # This fails in the wrong direction, before anything is replaced.
   catch_up "$@" || return
-  sql "$1" <<'SQL' | sql "$2" >/dev/null || return
+  _move_sql "$1" <<'SQL' | _move_sql "$2" >/dev/null || return
 SELECT format($$SELECT format('SELECT setval(%%L, %%s, %%L);', %L, last_value, is_called) FROM %s$$, name, name)
   FROM moving.relations WHERE kind = 'S' \gexec
 SQL
   # Each object gets its own transaction, because it takes a lock. Servers before PostgreSQL 17 lack transaction_timeout.
-  sql "$2" >/dev/null <<<"SELECT format('SELECT lo_unlink(%s)', oid) FROM pg_largeobject_metadata \gexec" &&
-    _move_dump "$1" --data-only --blobs --exclude-schema '*' | sed '/^SET transaction_timeout/d' | sql "$2" >/dev/null
+  _move_sql "$2" >/dev/null <<<"SELECT format('SELECT lo_unlink(%s)', oid) FROM pg_largeobject_metadata \gexec" &&
+    _move_dump "$1" --data-only --blobs --exclude-schema '*' | sed '/^SET transaction_timeout/d' | _move_sql "$2" >/dev/null
 )
 
 # _move_checksums SIDE: reads everything in one snapshot. Sequences come first, because a snapshot does not cover them.
 _move_checksums() {
-  sql "$1" -v side="$1" <<'SQL'
+  _move_sql "$1" -v side="$1" <<'SQL'
 SELECT count(set_config(name, '0', false)) FROM pg_settings WHERE name = 'transaction_timeout' \gset
 SET TimeZone = UTC; SET DateStyle = ISO; SET IntervalStyle = postgres; SET extra_float_digits = 3; SET bytea_output = hex;
 SET lc_monetary = 'C'; SET row_security = off;
@@ -276,7 +279,7 @@ compare() (
 
 # reverse FROM TO: the first subscription is dropped before the second is created, so no change can return to its origin.
 reverse() {
-  _move_sides "${1:-}" "${2:-}" && sql "$2" -c 'DROP SUBSCRIPTION IF EXISTS moving' &&
+  _move_sides "${1:-}" "${2:-}" && _move_sql "$2" -c 'DROP SUBSCRIPTION IF EXISTS moving' &&
     _move_subscribe "$2" "$1" 'copy_data = false' && catch_up "$2" "$1"
 }
 
@@ -284,7 +287,7 @@ reverse() {
 clean_up() {
   local side status=0
   for side in old new; do
-    sql $side <<SQL || status=1
+    _move_sql $side <<SQL || status=1
 SELECT EXISTS ($_move_subscription) AS is_subscriber \gset
 \if :is_subscriber
 ALTER SUBSCRIPTION moving DISABLE;
@@ -294,7 +297,7 @@ DROP SUBSCRIPTION moving;
 SQL
   done
   for side in old new; do
-    sql $side <<'SQL' && show_slots $side | sed "s/^/The $side side still has the slot /" || status=1
+    _move_sql $side <<'SQL' && show_slots $side | sed "s/^/The $side side still has the slot /" || status=1
 DO $$ BEGIN
   LOOP
     PERFORM pg_terminate_backend(active_pid) FROM pg_replication_slots
@@ -310,9 +313,9 @@ DROP TABLE IF EXISTS moving.marks;
 DROP SCHEMA IF EXISTS moving;
 SQL
   done
-  sql new <<<"SELECT format('REVOKE CONNECT ON DATABASE %I FROM way_back', current_database()) WHERE to_regrole('way_back') IS NOT NULL \gexec" ||
+  _move_sql new <<<"SELECT format('REVOKE CONNECT ON DATABASE %I FROM way_back', current_database()) WHERE to_regrole('way_back') IS NOT NULL \gexec" ||
     status=1
-  sql old <<'SQL' || status=1
+  _move_sql old <<'SQL' || status=1
 SELECT format('ALTER ROLE SESSION_USER RESET %I', name) FROM pg_settings
   WHERE name IN ('statement_timeout', 'transaction_timeout', 'idle_in_transaction_session_timeout', 'row_security') \gexec
 SQL

@@ -266,10 +266,10 @@ async function publishAfterCorrections(): Promise<void> {
     "public.totals has no usable replica identity",
   ]);
   const remedies = [
-    page.inline("IDENTITY DEFAULT").replace("...", "public.orders"),
-    page.inline("IDENTITY FULL").replace("...", "public.totals"),
-    page.inline("IDENTITY FULL").replace("...", "public.secrets"),
-    page.inline("NO FORCE").replace("...", "public.secrets"),
+    page.inline("IDENTITY DEFAULT").replace("...", "orders"),
+    page.inline("IDENTITY FULL").replace("...", "totals"),
+    page.inline("IDENTITY FULL").replace("...", "secrets"),
+    page.inline("NO FORCE").replace("...", "secrets"),
   ];
   await type(`sql old -c '${remedies.join("; ")}'\n${page.inline("publish")}`);
 }
@@ -289,7 +289,7 @@ async function copySchemaAfterCorrection(): Promise<void> {
 async function copyAfterCorrection(): Promise<void> {
   const copying = type(page.block("copy_rows"));
   await waitForText(() => primary.logTail(200), /function minimum\(\) does not exist/);
-  const remedy = page.inline("ALTER FUNCTION").replace("...", "public.is_valid");
+  const remedy = page.inline("ALTER FUNCTION").replace("...", "is_valid");
   await type(`sql old -c '${remedy}'; sql new -c '${remedy}'`);
   await copying;
 }
@@ -418,13 +418,13 @@ async function goBack(): Promise<void> {
   assert.deepEqual(lost, []);
   assert.equal(total, tickets.length, "the trigger fired once for each order");
 
-  const rows = "SET TimeZone = UTC; SELECT * FROM public.orders ORDER BY id";
+  const rows = "SET TimeZone = UTC; SELECT * FROM orders ORDER BY id";
   assert.equal(await type(`catch_up old new; sql new -c '${rows}'`), await type(`sql old -c '${rows}'`));
 }
 
 /** The old side has also advanced its two sequences. */
 async function expectComparisonToFindChanges(): Promise<void> {
-  await type(`sql new -c "UPDATE public.orders SET price = price + 1e-12 WHERE id = 1; UPDATE public.staff SET desk = age, age = desk;
+  await type(`sql new -c "UPDATE orders SET price = price + 1e-12 WHERE id = 1; UPDATE staff SET desk = age, age = desk;
     SELECT lo_put(7003, 1100000, 'fur')"`);
   assert.deepEqual((await expectRefusal("compare", /snapshot/)).match(/(?<=^> )[^|]+/gm), [
     "public.invoices",
