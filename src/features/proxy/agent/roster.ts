@@ -122,9 +122,11 @@ export class Roster {
   #expected(): RosterEntry[] {
     const keys = new Set<unknown>(this.#context.state().poolerKeys);
     const all = [...this.#entries.values()];
+    // This comes first. A pooler that fell silent between the two readings of the clock would otherwise be its own successor.
+    const silent = new Set(all.filter((entry) => this.#isSilent(entry)));
     const connected = all.filter((entry) => this.#isConnected(entry));
     for (const entry of all) {
-      const isGone = this.#isSilent(entry) && !this.#isMissed(entry, connected);
+      const isGone = silent.has(entry) && !this.#isMissed(entry, connected);
       if (isGone || !keys.has(entry.report.digest)) this.#entries.delete(entry.id);
     }
     return [...this.#entries.values()].sort((a, b) => (a.id < b.id ? -1 : 1));

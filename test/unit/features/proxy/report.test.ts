@@ -3,6 +3,10 @@ import { test } from "node:test";
 import fc from "fast-check";
 import * as v from "valibot";
 import { pollSchema } from "../../../../src/features/proxy/agent/report.js";
+import { Roster } from "../../../../src/features/proxy/agent/roster.js";
+import { routeExpiryMs } from "../../../../src/features/proxy/state/route.js";
+import { nodeContext } from "../../agent/fakes.js";
+import { steadyCluster } from "../../control/fixtures.js";
 
 const parse = (report: object) => v.parse(pollSchema, { digest: "key", name: "p", ...report });
 const withProblems = (problems: object[]) => parse({ checked: { id: 1, problems } }).checked?.problems ?? [];
@@ -40,4 +44,16 @@ test("a report has a limited number of problems, and addresses that are no addre
   const many = Object.fromEntries(Array.from({ length: 65 }, (_, at) => [at, "10.0.0.1"]));
   for (const wrong of [{ sources: { a: "$(id)" } }, { sources: many }, { admit: ["\u001b"] }])
     assert.equal(parse({ access: { ...access, ...wrong } }).access, undefined);
+});
+
+test("a proxy that serves other hosts stays listed, at whichever instant it falls silent", () => {
+  const addresses = { host: "h", isLocal: false, pooledPort: 6432, poolMode: "transaction" };
+  const state = { ...steadyCluster().state, poolerKeys: ["key"] };
+  for (const earlyMs of [1, 2, 3]) {
+    let nowMs = 0;
+    const roster = new Roster({ state: () => state, clock: { ...nodeContext.clock, now: () => nowMs++ } });
+    roster.heard(parse({ addresses }), null);
+    nowMs = routeExpiryMs - earlyMs;
+    assert.equal(roster.proxies().length, 1, `${earlyMs} ms before`);
+  }
 });
