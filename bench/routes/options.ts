@@ -21,7 +21,7 @@ const usage = `routes.sh [--json] [OPTION...]
   --events            any of ${events.join(",")} (default all); the first two lose that node's machine
   --rounds            of each event (default 3)
   --pairs             of throughput runs on each route (default 5)
-  --cost              measure no events, but also the time that a route adds to a query, and TPC-B
+  --cost              measure no events, but also the time that a route adds to a query
   --keep              keep the logs of all rounds in build/routes, and not only of those that miss a target
   --patroni-template  the haproxy.cfg that comes with Patroni`;
 

@@ -42,7 +42,7 @@ export interface Throughput {
   /** For each pair of runs, the route's transactions divided by those of a direct connection. */
   readonly ratios: readonly number[];
   /** With --cost. `addedMicros` is the time that the route adds to each query of a single client. */
-  readonly cost?: { readonly addedMicros: readonly number[]; readonly tpcbRatios: readonly number[] };
+  readonly cost?: { readonly addedMicros: readonly number[] };
 }
 
 export interface Measured {
@@ -93,25 +93,45 @@ export function routeTable({ limitMs, rounds, throughput }: Measured): string[][
   return [["Route", ...measured.map((event) => eventNames[event]), "Throughput"], ...lines];
 }
 
+/** Without the pauses, which include the time that the other clusters take from the processors. */
+export function errorTable({ limitMs, rounds }: Measured): string[][] {
+  const lines = routes.flatMap((route) => {
+    const own = rounds.filter((round) => round.route === route);
+    const cells = events.map((event) =>
+      describeOutcomes(
+        own.filter((round) => round.event === event),
+        limitMs,
+      ),
+    );
+    return own.length === 0 ? [] : [[routeNames[route], ...cells]];
+  });
+  return [["Route", ...events.map((event) => eventNames[event])], ...lines];
+}
+
 export function costTable({ throughput }: Measured): string[][] {
   const lines = throughput.map(({ route, ratios, cost }) => [
     routeNames[route],
     `${percentile(cost?.addedMicros ?? [], 50).toFixed(0)} µs`,
     percentile(ratios, 50).toFixed(2),
-    percentile(cost?.tpcbRatios ?? [], 50).toFixed(2),
   ]);
-  return [["Route", "Added to each query", "Throughput of the shortest reads", "Throughput of TPC-B"], ...lines];
+  return [["Route", "Added to each query", "Throughput of the shortest reads"], ...lines];
 }
 
 function describeRounds(rounds: readonly Outcome[], limitMs: number): string {
-  if (rounds.length === 0) return "";
+  const outcomes = describeOutcomes(rounds, limitMs);
   const pauses = rounds.flatMap(({ pauseMs }) => pauseMs ?? []);
-  const errors = describeErrors(rounds.map((round) => round.errors));
-  const hanging = `**still hangs after ${limitMs / 1000} s**`;
-  if (pauses.length === 0) return `${errors}; ${hanging}`;
+  if (pauses.length === 0) return outcomes;
   const times = `${seconds(percentile(pauses, 50))}, ${seconds(Math.max(...pauses))}`;
-  if (pauses.length === rounds.length) return `${errors}; ${times}`;
-  return `${errors}; ${hanging} in ${rounds.length - pauses.length} of ${rounds.length} rounds, otherwise ${times}`;
+  return pauses.length === rounds.length ? `${outcomes}; ${times}` : `${outcomes}, otherwise ${times}`;
+}
+
+function describeOutcomes(rounds: readonly Outcome[], limitMs: number): string {
+  if (rounds.length === 0) return "";
+  const errors = describeErrors(rounds.map((round) => round.errors));
+  const hanging = rounds.filter(({ pauseMs }) => pauseMs === null).length;
+  if (hanging === 0) return errors;
+  const some = hanging === rounds.length ? "" : ` in ${hanging} of ${rounds.length} rounds`;
+  return `${errors}; **still hangs after ${limitMs / 1000} s**${some}`;
 }
 
 function describeErrors(counts: readonly number[]): string {

@@ -17,7 +17,6 @@ const workloads = {
   /** The worst case for a proxy, because single reads give the server the least work for each round trip. */
   reads: ["-S", "-M", "prepared", "-c", "4", "-j", "2"],
   oneClient: ["-S", "-M", "prepared"],
-  tpcb: ["-c", "4", "-j", "2"],
 };
 const turnMs = 50;
 const turnsOfPair = 20;
@@ -27,8 +26,7 @@ export async function measureThroughput(
   { bindir, pairs, cost }: Options,
 ): Promise<Omit<Throughput, "route">> {
   const { config } = nodeNamed(system, (await system.steady()).name);
-  // With fewer branches, the clients of TPC-B would mostly wait for each other.
-  await Pgbench.initialize(bindir, config, cost ? 10 : 1);
+  await Pgbench.initialize(bindir, config, 1);
   await system.steady();
   const direct = { ...system.login, url: `postgresql://${config.user}@${config.host}:${config.port}/postgres` };
   const reachesPrimary = async () => {
@@ -39,37 +37,27 @@ export async function measureThroughput(
     return (await text(psql.stdout)) === "off\n" || text(psql.stderr);
   };
   await waitFor("the route to lead to the primary", reachesPrimary);
-  const measure = async (runPair: RunPair, workload: readonly string[], compare = ratio) => {
+  const measure = async (workload: readonly string[], compare = ratio) => {
     const results: number[] = [];
     while (results.length < pairs) {
       const [routed, plain] = [new Side(bindir, workload, system.login), new Side(bindir, workload, direct)];
-      await runPair(results.length % 2 === 0 ? [routed, plain] : [plain, routed]);
+      await runInTurns(results.length % 2 === 0 ? [routed, plain] : [plain, routed]);
       results.push(round(compare(await routed.finish(), await plain.finish()), 3));
     }
     return results;
   };
-  const ratios = await measure(inTurns, workloads.reads);
+  const ratios = await measure(workloads.reads);
   if (!cost) return { ratios };
-  const addedMicros = await measure(inTurns, workloads.oneClient, (routed, plain) => 1000 / routed - 1000 / plain);
-  return { ratios, cost: { addedMicros, tpcbRatios: await measure(oneAfterTheOther, workloads.tpcb) } };
+  const addedMicros = await measure(workloads.oneClient, (routed, plain) => 1000 / routed - 1000 / plain);
+  return { ratios, cost: { addedMicros } };
 }
-
-type RunPair = (sides: readonly Side[]) => Promise<void>;
 
 const ratio = (routed: number, plain: number) => routed / plain;
 
-const inTurns: RunPair = async (sides) => {
+async function runInTurns(sides: readonly Side[]): Promise<void> {
   for (let turn = 0; turn < turnsOfPair; turn++) for (const side of sides) await side.takeTurn(turnMs);
   await Promise.all(sides.map((side) => side.finish()));
-};
-
-/** For writes. A side that is stopped between its turns keeps its row locks, and the other side would wait for them. */
-const oneAfterTheOther: RunPair = async (sides) => {
-  for (const side of sides) {
-    await side.takeTurn(turnsOfPair * turnMs);
-    await side.finish();
-  }
-};
+}
 
 /** A pgbench that runs only in its turns. */
 class Side {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { longestPauseMs, misses, type Round, routeTable } from "../../../../bench/routes/result.js";
+import { errorTable, longestPauseMs, misses, type Round, routeTable } from "../../../../bench/routes/result.js";
 
 const lostPrimary: Round = { route: "local", event: "primary", errors: 1, pauseMs: 9000 };
 const lostStandby: Round = { route: "local", event: "standby", errors: 0, pauseMs: 40 };
@@ -44,6 +44,16 @@ describe("bench/routes", () => {
         "0 to 1 errors; **still hangs after 45 s** in 1 of 2 rounds, otherwise 9.00 s, 9.00 s",
         "0 errors; **still hangs after 45 s**",
         "0.70",
+      ],
+    ]);
+    assert.deepEqual(errorTable({ limitMs: 45_000, rounds, throughput }).slice(1), [
+      ["Local proxy", "1 to 3 errors", "0 errors", "", ""],
+      [
+        "Remote proxy",
+        "0 to 1 errors; **still hangs after 45 s** in 1 of 2 rounds",
+        "0 errors; **still hangs after 45 s**",
+        "",
+        "",
       ],
     ]);
   });
