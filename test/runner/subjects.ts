@@ -101,7 +101,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
     /^src\/features\/upgrade\/|\/generation\//,
     "upgrade/major upgrade/mechanics upgrade/tablespaces upgrade/with-backups",
   ],
-  [/^(src\/features|extension)\/compare\//, "interfaces/compare"],
+  [/^(src\/features|extension)\/compare\//, "interfaces/compare manual/repairs"],
   [
     /^src\/features\/proxy\/|^src\/cli\/routing\/|^packaging\/haproxy\//,
     "clients/pooler clients/proxies clients/routing clients/pooler-auth clients/proxy-sessions clients/proxy-outages clients",
