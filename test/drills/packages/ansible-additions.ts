@@ -19,6 +19,12 @@ os.system("journalctl --follow --lines=0 | grep -q 'apt_trial.*Invoked'"); time.
   await machine.run(`cat > /run/upgrade.py <<'END'\n${script}\nEND\nsystemd-run python3 /run/upgrade.py`);
 }
 
+/** Makes the machine's mirror offer that version of a package. */
+export async function offerVersion(machine: Machine, name: string, version: string): Promise<void> {
+  await machine.run(`sed -i '/^Package: ${name}$/,/^$/s/^Version: .*/Version: ${version}/' /srv/debian/Packages
+    apt-get -qq update`);
+}
+
 export class Prometheus {
   private constructor(private readonly machine: Machine) {}
 

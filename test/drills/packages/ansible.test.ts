@@ -8,7 +8,7 @@ import { bindir } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { intoNamespace } from "../../lab/namespaces.js";
 import { Writer } from "../applications/writer.js";
-import { holdersOf, imitateUpgrade, Prometheus } from "./ansible-additions.js";
+import { holdersOf, imitateUpgrade, offerVersion, Prometheus } from "./ansible-additions.js";
 import { type Host, type PlaybookRun, Site } from "./ansible-site.js";
 import { asApplication } from "./application-host.js";
 import { localRelease, localRepository, withLocalPackage } from "./local-package.js";
@@ -64,6 +64,11 @@ function testRole(programs: string): void {
     assert.match(output, pattern);
   }
 
+  async function expectNoInstallation(): Promise<void> {
+    for (const host of [...nodes, "app"] as const)
+      assert.equal(await site.on(host).run("find /etc /usr/bin /var/lib -name '*pg_replica*' -o -name postgresql"), "");
+  }
+
   /** The tutorial's client, which stays connected until it gets an error. */
   function startWriter(): Writer {
     const insert = String.raw`INSERT INTO orders DEFAULT VALUES RETURNING 'ok' \watch 0.3`;
@@ -91,24 +96,35 @@ function testRole(programs: string): void {
     repository?.close();
   });
 
-  it("on Ubuntu 22.04, a repository without its suite and a HAProxy that is too old are refused before any change", async () => {
+  it("on Ubuntu 22.04, a HAProxy that is too old and a repository without its suite are refused before any change", async () => {
     const app = site.on("app");
-    await app.run(`rm /etc/os-release; printf '%s\\n' ID=ubuntu 'VERSION_ID="22.04"' VERSION_CODENAME=jammy > /etc/os-release
-      sed -i '/^Package: haproxy$/,/^$/s/^Version: .*/Version: 2.4.24-1/' /srv/debian/Packages`);
+    await app.run(
+      `rm /etc/os-release; printf '%s\\n' ID=ubuntu 'VERSION_ID="22.04"' VERSION_CODENAME=jammy > /etc/os-release`,
+    );
     const state = () => app.run("dpkg-query --show; find /etc/apt /tmp -type f; apt-get -qq update --error-on=any");
     const original = await state();
     await expectFailure(/apt cannot use the repository, so it was not added.*jammy/, "--limit=app");
-    await expectFailure(/nothing was installed.*haproxy \(>= 2\.6\)/, "--limit=app", "-e", files());
+    await offerVersion(app, "haproxy", "2.4.24-1");
+    await expectFailure(/apt offers haproxy 2\.4\.24, but a proxy needs 2\.6 or later/);
     assert.equal(await state(), original);
+    await expectNoInstallation();
     await site.install("app");
+  });
+
+  it("a pgBackRest that is too old on one node is refused before any node gets a package", async () => {
+    await offerVersion(site.on("db3"), "pgbackrest", "2.37-1");
+    await expectFailure(
+      /apt offers pgbackrest 2\.37, but a backup of PostgreSQL \d+ needs 2\.\d+.* The PGDG repository/,
+    );
+    await expectNoInstallation();
+    await site.install("db3");
   });
 
   it("--check on empty machines reports the cluster, and changes nothing", async () => {
     const { output } = await succeed("--check", "--diff");
     for (const plan of ["db1 would create", "db2 would join", "db3 would join", "app would get a proxy"])
       assert(output.includes(plan), output);
-    for (const host of [...nodes, "app"] as const)
-      assert.equal(await site.on(host).run("find /etc /usr/bin /var/lib -name '*pg_replica*' -o -name postgresql"), "");
+    await expectNoInstallation();
   });
 
   it("one command builds the tutorial's cluster, and the application can write", async () => {
@@ -201,6 +217,26 @@ function testRole(programs: string): void {
     await waitForHealthy();
     await prometheus.expectQuiet(3);
     await site.on("app").run("systemctl stop prometheus");
+  });
+
+  it("the virtual IP address returns after it was removed, as by a restart of systemd-networkd", async () => {
+    const primary: Host = (await list("db1")).primary;
+    await site.on(primary).run("ip address del 10.77.0.100/24 dev eth0");
+    const isBack = async () => (await holdersOf(site, nodes, "10.77.0.100")) === primary;
+    await waitFor("the address to return", isBack, timeoutMs, pollMs);
+  });
+
+  it("the query for an old postgres_exporter is removed once the exporter has been upgraded", async () => {
+    const db2 = site.on("db2");
+    const usesQuery = () =>
+      db2.run("grep -rl exporter-queries /etc/default || true; find /etc -name '*exporter-queries*'");
+    if (release.number === 12) assert.notEqual(await usesQuery(), "");
+    await db2.run(
+      `sed -i '/^Package: prometheus-postgres-exporter$/,/^$/{/^Source:/d; s/^Version: .*/Version: 0.20.1-1/}' /var/lib/dpkg/status`,
+    );
+    await succeed("--limit=db2", "-e", "pg_replica_virtual_ip=10.77.0.100", "-e", "pg_replica_postgres_exporter=true");
+    assert.equal(await usesQuery(), "");
+    await db2.run("! grep -z QUERY_PATH=/etc /proc/$(systemctl show -P MainPID prometheus-postgres-exporter)/environ");
   });
 
   it("the virtual IP address can be changed, leaves a stopped node, and can be given up, also if the role does not own the configuration", async () => {
