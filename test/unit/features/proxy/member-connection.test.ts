@@ -10,12 +10,13 @@ import https from "node:https";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { pipeline } from "node:stream";
 import { text } from "node:stream/consumers";
 import { after, type TestContext, test } from "node:test";
 import { freePort } from "../../../../src/cli/demo/free-ports.js";
 import type { ControllerSettings } from "../../../../src/features/proxy/cli/directory/files.js";
 import { findRoute, pollRoute, routePoller } from "../../../../src/features/proxy/cli/nodes/route-client.js";
-import type { Route } from "../../../../src/features/proxy/state/route.js";
+import { type Route, routeExpiryMs } from "../../../../src/features/proxy/state/route.js";
 import { memberServerName } from "../../../../src/http/member-tls.js";
 import { createHttpServer, type HttpServerOptions } from "../../../../src/http/server.js";
 import type { TlsFiles } from "../../../../src/transport/credentials.js";
@@ -231,10 +232,18 @@ test("a CA's certificate stops growing, and still leads from the last 20 CAs", a
   assert(last.raw.length < 6000, String(last.raw.length));
 });
 
-test("a node that accepts the connection and stays silent is given up", async (t) => {
-  const silent = createServer((socket) => t.after(() => socket.destroy())).listen(0, "127.0.0.1");
-  await once(silent, "listening");
-  t.after(() => silent.close());
-  const url = `http://127.0.0.1:${(silent.address() as AddressInfo).port}`;
-  await assert.rejects(findRoute(trusting(ours, url)), { isRefused: false, message: /does not answer/ });
+test("a controller waits for its turn at a busy node's handshakes, but gives up on a silent node", async (t) => {
+  const { port } = await startNode(t, await certify(ours, "db1"));
+  const pollAfter = async (delayMs: number | null) => {
+    const relay = createServer((socket) => {
+      t.after(() => socket.destroy());
+      if (delayMs !== null) setTimeout(() => pipeline(socket, connect(port, "127.0.0.1"), socket, () => {}), delayMs);
+    }).listen(0, "127.0.0.1");
+    await once(relay, "listening");
+    t.after(() => relay.close());
+    return findRoute(trusting(ours, `http://127.0.0.1:${(relay.address() as AddressInfo).port}`));
+  };
+  const silent = assert.rejects(pollAfter(null), { isRefused: false, message: /does not answer/ });
+  assert.deepEqual(await pollAfter(routeExpiryMs + 500), route);
+  await silent;
 });

@@ -3,13 +3,14 @@
 import { X509Certificate } from "node:crypto";
 import { Agent, type ClientRequestArgs } from "node:http";
 import type { Duplex } from "node:stream";
-import { connect, type TLSSocket } from "node:tls";
+import { connect, createSecureContext, type SecureContext, type TLSSocket } from "node:tls";
 import { memberServerName } from "../../../../http/member-tls.js";
 import { certifies } from "../../../../transport/credentials.js";
 import { isSuccessor } from "../../../../transport/endorsement.js";
 import { errorCode } from "../../../../transport/errors.js";
 import { lookup } from "../../../../transport/lookup.js";
 import { coversHost, isOwnAuthority, parseCertificates } from "../../../../transport/pki.js";
+import { routeExpiryMs } from "../../state/route.js";
 import type { ClusterTrust } from "../../state/trust.js";
 
 export class NotMemberError extends Error {
@@ -23,16 +24,21 @@ interface Endpoint {
   readonly port: number;
 }
 
+/**
+ * An agent takes handshakes in turn, and drops one that has waited for 10 s. If a fleet of proxies gave up sooner and tried again,
+ * a busy agent would serve only abandoned connections.
+ */
+const handshakeTimeoutMs = 12_000;
+
 /** Gives HTTP requests a connection to a member. */
 export class MemberAgent extends Agent {
   readonly #trust: ClusterTrust;
-  readonly #timeoutMs: number;
+  readonly #context: SecureContext;
 
-  /** @param timeoutMs the time limit for a handshake */
-  constructor(trust: ClusterTrust, { keepAlive, timeoutMs }: { keepAlive: boolean; timeoutMs: number }) {
-    super({ keepAlive, timeout: timeoutMs });
+  constructor(trust: ClusterTrust, { keepAlive }: { readonly keepAlive: boolean }) {
+    super({ keepAlive, timeout: routeExpiryMs });
     this.#trust = trust;
-    this.#timeoutMs = timeoutMs;
+    this.#context = contextFor(trust.ca);
   }
 
   override createConnection(
@@ -41,19 +47,19 @@ export class MemberAgent extends Agent {
   ): undefined {
     const fail = done as (error: Error) => void;
     const endpoint = { host: String(host), port: Number(port) };
-    connectToMember(endpoint, this.#trust, this.#timeoutMs).then((socket) => done?.(null, socket), fail);
+    connectToMember(endpoint, this.#trust, this.#context).then((socket) => done?.(null, socket), fail);
   }
 }
 
-async function connectToMember(endpoint: Endpoint, trust: ClusterTrust, timeoutMs: number): Promise<TLSSocket> {
+async function connectToMember(endpoint: Endpoint, trust: ClusterTrust, context: SecureContext): Promise<TLSSocket> {
   let { ca } = trust;
-  let socket = await shakeHands(endpoint, ca, timeoutMs);
+  let socket = await shakeHands(endpoint, context);
   try {
     const successor = socket.authorized ? null : findSuccessor(socket, ca);
     if (successor !== null) {
       socket.destroy();
       ca = successor;
-      socket = await shakeHands(endpoint, ca, timeoutMs);
+      socket = await shakeHands(endpoint, contextFor(ca));
     }
     if (!socket.authorized) throw new NotMemberError(`its certificate was rejected (${socket.authorizationError})`);
     if (!isIssuedForHost(socket, ca, endpoint.host) && !trust.members.some((name) => certifies(socket, name)))
@@ -65,18 +71,21 @@ async function connectToMember(endpoint: Endpoint, trust: ClusterTrust, timeoutM
   }
 }
 
+function contextFor(ca: string): SecureContext {
+  return createSecureContext({ ca, minVersion: "TLSv1.3" });
+}
+
 /** The caller must check `authorized`. The handshake goes on without it, because only then does Node.js reveal the chain. */
-function shakeHands(endpoint: Endpoint, ca: string, timeoutMs: number): Promise<TLSSocket> {
+function shakeHands(endpoint: Endpoint, secureContext: SecureContext): Promise<TLSSocket> {
   return new Promise((resolve, reject) => {
-    const verification = { ca, rejectUnauthorized: false, checkServerIdentity: () => undefined };
-    const socket = connect({
-      ...endpoint,
-      ...verification,
-      servername: memberServerName,
-      minVersion: "TLSv1.3",
-      lookup,
+    const verification = { secureContext, rejectUnauthorized: false, checkServerIdentity: () => undefined };
+    const socket = connect({ ...endpoint, ...verification, servername: memberServerName, lookup });
+    const giveUp = () => socket.destroy(new Error("the agent does not answer"));
+    let timer = setTimeout(giveUp, routeExpiryMs);
+    socket.once("connect", () => {
+      clearTimeout(timer);
+      timer = setTimeout(giveUp, handshakeTimeoutMs);
     });
-    const timer = setTimeout(() => socket.destroy(new Error("timed out")), timeoutMs);
     socket.setNoDelay();
     socket.once("secureConnect", () => {
       clearTimeout(timer);

@@ -98,14 +98,18 @@ export async function pollRoute(
 ): Promise<Route> {
   const silence = new AbortController();
   const { signal } = silence;
-  const timer = setTimeout(() => silence.abort(), routeExpiryMs).unref();
+  let timer: NodeJS.Timeout | undefined;
   const headers = { authorization: `Bearer ${settings.key}`, "content-type": "application/json" };
   const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
     openRequest(agent, settings, report.isTrial === true, { method: "POST", headers, signal })
+      // A `MemberAgent` has time limits of its own until it has a connection.
+      .on("socket", () => {
+        timer = setTimeout(() => silence.abort(), routeExpiryMs).unref();
+      })
       .on("response", resolve)
       .on("error", (error) => reject(signal.aborted ? new SilenceError("the agent does not answer") : error))
       .on("information", () => {
-        timer.refresh();
+        timer?.refresh();
         try {
           onUnchanged?.();
         } catch (error) {
@@ -139,7 +143,7 @@ function openRequest(
     const protocol = agent.startsWith("https:") ? https : http;
     return protocol.request(`${agent}/pooler`, { ...options, ca, lookup, ...(isTrial && { agent: false }) });
   }
-  const create = () => new MemberAgent(trust, { keepAlive: !isTrial, timeoutMs: routeExpiryMs });
+  const create = () => new MemberAgent(trust, { keepAlive: !isTrial });
   if (!isTrial && !memberAgents.has(trust)) memberAgents.set(trust, create());
   const target = { host: agentHost(agent), port: agentPort(agent), path: "/pooler" };
   return http.request({ ...options, ...target, agent: isTrial ? create() : memberAgents.get(trust) });
