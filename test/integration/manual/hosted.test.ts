@@ -30,7 +30,7 @@ const page = new Checklist("docs/setup/hosted.md");
 
 /** The page's code that is no command. */
 const terms = `app admin mover way_back postgres old new hosts[old] ADDRESS:PORT move.sh schema.sql moving _sync_ --user json
-  sql psql pg_catalog search_path TimeZone max_connections en_US.UTF-8 locales-all pg_dumpall rds_iam rds_superuser /usr/pgsql-15/share/pg_replica`;
+  sql psql search_path TimeZone max_connections en_US.UTF-8 locales-all pg_dumpall rds_iam rds_superuser /usr/pgsql-15/share/pg_replica`;
 
 /** The page's links that lead to a prerequisite or an explanation, which has tests of its own. */
 const background = [
