@@ -124,7 +124,7 @@ async function type(node: string, lines = ""): Promise<void> {
   own(homeOf(node));
   const server = { PGHOST: socketDirectory, PGPORT: String(cluster().node(node).port), PGUSER: user };
   const environment = { ...server, PGPASSFILE: passfile, PATH: `${bindir}:${process.env.PATH}` };
-  for (const line of lines.replaceAll("/var/tmp/copy", copy).split("\n")) {
+  for (const line of lines.replaceAll("/var/tmp/copy", copy).split(/(?<!&&)\n/)) {
     const [program, command = "", ...args] = line.split(" ");
     // Only "shop" is damaged, and the other databases would take time.
     const more = command === "compare" ? ["-d", "shop"] : args.includes("--into") ? ["--bindir", bindir] : ["--yes"];
@@ -201,6 +201,28 @@ scenario("standbys that cannot read a table or open a database are repaired as t
   await expectRepaired();
 });
 
+scenario("a standby is not cloned over a primary's unreadable page before it was compared with the other", async () => {
+  const shop = await createShop();
+  await shop.tear("db1", "orders");
+  await shop.loseWrite("db2", "orders");
+  const [switchover, ...rest] = commandsIn(await compare(2));
+  assert.deepEqual([switchover, rest], ["pg_replica switchover --candidate db2", ["pg_replica compare"]]);
+  await type("db3", switchover);
+  await cluster().waitForHealthy(120_000);
+  const report = await compare(2);
+  assert.deepEqual(commandsIn(report), []);
+  assert.match(report, /50 extra rows.*No majority/s);
+
+  assert.equal(await saveRows("db3"), 100);
+  const [takeOver = "", replace = ""] = blocksIn(page, "Without a majority");
+  await type("db3", takeOver.replaceAll("db2", "db3"));
+  await cluster().waitForHealthy(120_000);
+  await type("db3", `pg_replica reinit db2 --source primary --wait\n${replace}`);
+  await expectRepaired();
+  await type("db3", "pg_replica switchover --candidate db1");
+  await cluster().waitForHealthy(120_000);
+});
+
 scenario("indexes that are damaged on any number of nodes are repaired by REINDEX alone", async () => {
   const shop = await createShop();
   await shop.loseWrite("db2", "key");
@@ -252,7 +274,16 @@ scenario("damage on all nodes points to a restore, which brings back every row",
   assert.doesNotMatch(report, /try again|reinit/i);
   assert.deepEqual(await doctorsAdvice(), []);
 
-  await type(await primary(), blocksIn(page, "Damage on all nodes")[0]);
+  const [restoreCopy, replaceRows = ""] = blocksIn(page, "Damage on all nodes");
+  const leader = await primary();
+  // A dump that meets the damage leaves a file that psql would load as an empty table.
+  const fileOfOrders = () => value(leader, files.orders);
+  const untouched = await fileOfOrders();
+  await assert.rejects(type(leader, replaceRows.replace("-h /var/tmp/copy -p 5432", "")), /invalid page/);
+  assert.equal(await fileOfOrders(), untouched);
+
+  await type(leader, restoreCopy);
+  await type(leader, replaceRows);
   await expectRepaired();
 });
 
@@ -273,7 +304,7 @@ scenario("a catalog that is damaged on all nodes is repaired by a restore of the
   const shop = await createShop();
   for (const node of names(cluster())) await shop.tear(node, "catalog");
   assert.match(await compare(2), /^DAMAGED all compared nodes, table pg_catalog\.pg_description /m);
-  await type("db1", blocksIn(page, "Damage on all nodes")[1]);
+  await type("db1", blocksIn(page, "Damage on all nodes")[2]);
   await cluster().waitForHealthy(120_000);
   const { out } = await pgReplica(cluster(), "db1", "compare", "-d", "shop");
   assert.doesNotMatch(out, /DAMAGED/);

@@ -1,17 +1,27 @@
 /** What to do about the differences that a comparison has found ("If nodes differ" in docs/operating/compare.md). No I/O. */
 
-import { isSameSubject } from "../state/record.js";
+import { isSameSubject, type Subject } from "../state/record.js";
 import type { ReportedDifference } from "./tally.js";
 
-export interface Situation {
-  readonly primary: string;
-  readonly differences: readonly ReportedDifference[];
+/** How much of the cluster a comparison has seen. */
+export interface Coverage {
   /** All standbys, including those that were not compared. */
   readonly standbys: readonly string[];
+  /** True if options or an interruption have limited the comparison to some of the data. */
+  readonly isLimited: boolean;
+  /** The tables whose rows were not compared to the end, for example because of a lock. */
+  readonly unfinishedTables: readonly Subject[];
+}
+
+export interface Situation extends Coverage {
+  readonly primary: string;
+  readonly differences: readonly ReportedDifference[];
 }
 
 const seeManual = (heading: string) => `See "${heading}" in docs/operating/compare.md.`;
 const distinct = (items: readonly string[]) => [...new Set(items)].sort();
+const postponedRebuild =
+  "Do not rebuild an index until its table has been compared, because REINDEX can overwrite the standbys' copies of the table.";
 
 /** Returns paragraphs of lines. A line that is indented by five spaces is a command. */
 export function adviceFor(situation: Situation): string[][] {
@@ -19,8 +29,10 @@ export function adviceFor(situation: Situation): string[][] {
   const inData = differences.filter((difference) => !isRebuildable(difference));
   // REINDEX reads the table on the primary, so the table must be right first.
   const indexes = differences.filter((one) => isRebuildable(one) && !inData.some((other) => isSameSubject(one, other)));
+  const isTableCompared = (index: Subject) => !situation.unfinishedTables.some((table) => isSameSubject(table, index));
   return [
-    rebuildAdvice(indexes),
+    rebuildAdvice(indexes.filter(isTableCompared)),
+    indexes.every(isTableCompared) ? [] : [postponedRebuild],
     replaceAdvice(situation, differences.filter(isDisputedData)),
     restoreAdvice(
       situation,
@@ -60,7 +72,6 @@ function rebuildAdvice(indexes: readonly ReportedDifference[]): string[] {
 function replaceAdvice(situation: Situation, disputed: readonly ReportedDifference[]): string[] {
   if (disputed.length === 0) return [];
   const { primary } = situation;
-  const suspects = distinct(disputed.flatMap((difference) => difference.suspects));
   const source = chooseSource(situation, disputed);
   const guesses = disputed.filter((difference) => isGuess(difference, disputed));
   const steps = [["Save their rows on the standbys first, for example with pg_dump --table."]];
@@ -77,16 +88,11 @@ function replaceAdvice(situation: Situation, disputed: readonly ReportedDifferen
   } else {
     if (source !== primary) {
       steps.push([
-        `Make a sound node the primary, and then save the rows on ${primary} too:`,
+        `Make a sound node the primary, and save the rows on ${primary} too, before any client reads these tables:`,
         command(`pg_replica switchover --candidate ${source}`),
       ]);
     }
-    steps.push([
-      "If the rows confirm that the suspects are wrong, replace their data:",
-      ...suspects.map((node) => command(`pg_replica reinit ${node} --source primary --wait`)),
-      command("pg_replica compare"),
-      `   Otherwise re-clone no node. ${seeManual("Without a majority")}`,
-    ]);
+    steps.push(...replacementSteps(situation, disputed));
   }
   return [
     `Do not query or vacuum the tables that differ on the primary ${primary}. That can overwrite the standbys' copies.`,
@@ -94,12 +100,38 @@ function replaceAdvice(situation: Situation, disputed: readonly ReportedDifferen
   ];
 }
 
-/** True if the suspects were chosen only because they differ from the primary. A node with an error has no vote. */
+function replacementSteps(situation: Situation, disputed: readonly ReportedDifference[]): string[][] {
+  // Standbys are compared only with the primary. Where the primary is unreadable, standbys that seem to agree may differ, and
+  // a clone of the wrong one would then outvote the right one.
+  const isUnverified = ({ node, error, groups }: ReportedDifference) =>
+    node === situation.primary && error !== null && groups.some((group) => group.length > 1);
+  if (disputed.some(isUnverified)) {
+    return [
+      [
+        `The standbys may differ where ${situation.primary} is unreadable. Compare them, and follow the new report:`,
+        command("pg_replica compare"),
+      ],
+    ];
+  }
+  const suspects = distinct(disputed.flatMap((difference) => difference.suspects));
+  const replace = [
+    "If the rows confirm that the suspects are wrong, replace their data:",
+    ...suspects.map((node) => command(`pg_replica reinit ${node} --source primary --wait`)),
+    command("pg_replica compare"),
+    `   Otherwise re-clone no node. ${seeManual("Without a majority")}`,
+  ];
+  if (!situation.isLimited && situation.unfinishedTables.length === 0) return [replace];
+  return [["Compare the remaining data too. A suspect may have the only sound copy of another table."], replace];
+}
+
+/**
+ * True if no majority has outvoted the suspects. A node with an error has no vote, unless readable pages differ too.
+ * For example, a standby with one torn page may still be the only node that has the rows of another page.
+ */
 function isGuess(difference: ReportedDifference, all: readonly ReportedDifference[]): boolean {
-  const failing = all
-    .filter((other) => isSameSubject(other, difference) && other.relation === difference.relation)
-    .flatMap(({ node, error }) => (error === null ? [] : node));
-  const voters = difference.groups.flat().filter((node) => !failing.includes(node));
+  const related = all.filter((other) => isSameSubject(other, difference) && other.relation === difference.relation);
+  const hasOnlyErrors = related.every(({ kind, different_pages }) => kind === "unreadable" && different_pages === 0);
+  const voters = hasOnlyErrors ? [] : difference.groups.flat();
   const trusted = voters.filter((node) => !difference.suspects.includes(node));
   return trusted.length < voters.length && 2 * trusted.length <= voters.length;
 }

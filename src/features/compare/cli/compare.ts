@@ -84,7 +84,10 @@ export async function runCompare(agent: AgentClient, options: CompareOptions, te
   const bytes = Math.round(comparison.bytes);
   const report = reportOf({ primary, tables, bytes, differences, not_compared: notCompared }, standbys);
   const allStandbys = view.members.flatMap(({ name, role }) => (name === primary || role === "witness" ? [] : name));
-  terminal.print(formatReport(report, allStandbys, options.format, terminal));
+  const { isLimited, unfinishedTables } = comparison;
+  terminal.print(
+    formatReport(report, { standbys: allStandbys, isLimited, unfinishedTables }, options.format, terminal),
+  );
   for (const [node, why] of unrecorded) terminal.note(`warning: could not record the result on node "${node}": ${why}`);
   const isMisspelled = comparison.omissions.every(({ is_expected }) => is_expected);
   requireEqual(report, isMisspelled ? [...comparison.unknownTables] : []);

@@ -50,6 +50,8 @@ export class Comparison {
   /** The tables that `selection.tables` has matched. */
   readonly selected: Subject[] = [];
   readonly excluded: Subject[] = [];
+  /** The tables whose rows were not compared to the end with some standby. */
+  readonly unfinishedTables: Subject[] = [];
   readonly unknownTables: Set<string>;
   unknownDatabases: readonly string[] = [];
   tableCount = 0;
@@ -74,6 +76,12 @@ export class Comparison {
   /** Those that have not been given up. */
   get standbys(): readonly string[] {
     return this.#nodes.standbys;
+  }
+
+  /** True if the selection or an interruption has left some of the data out. */
+  get isLimited(): boolean {
+    const { databases, tables } = this.#options.selection;
+    return this.isInterrupted || databases.length + tables.length + this.excluded.length > 0;
   }
 
   async run(): Promise<void> {
@@ -242,6 +250,8 @@ export class Comparison {
     // A rewrite of a table replaces its TOAST table, and REINDEX CONCURRENTLY an index.
     if (tally.isGone && tally.relation === null) omit(null, dropped, true);
     for (const [node, why] of tally.undecided) omit(node, why, false);
+    const isUnfinished = tally.undecided.size > 0 || standbys.length === 0;
+    if (isUnfinished && !tally.relation?.isIndex) this.unfinishedTables.push(tally.subject);
     const damage = tally.commonDamage(primary);
     if (damage !== null) omit(null, `it fails on all nodes: ${damage.error}`, false);
     if (tally.errors(primary).has(primary)) omit(null, "the primary cannot read it, or its copy is damaged", false);

@@ -3,7 +3,7 @@
 import { type Format, formatBytes, formatted, printable } from "../../../cli/output/formats.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { describeSubject } from "../state/record.js";
-import { adviceFor } from "./advice.js";
+import { adviceFor, type Coverage } from "./advice.js";
 import type { Omission } from "./comparison.js";
 import type { ReportedDifference } from "./tally.js";
 
@@ -31,8 +31,7 @@ export function reportOf(facts: Facts, standbys: readonly string[]): Report {
   return { result, equal_nodes: standbys.filter(isEqual), ...facts };
 }
 
-/** @param standbys all of them, including those that were not compared */
-export function formatReport(report: Report, standbys: readonly string[], format: Format, terminal: Terminal): string {
+export function formatReport(report: Report, coverage: Coverage, format: Format, terminal: Terminal): string {
   const rows = [
     ...report.differences.map((item) => ({
       item,
@@ -42,7 +41,7 @@ export function formatReport(report: Report, standbys: readonly string[], format
     ...report.not_compared.map((item) => ({ item, result: "not compared", detail: item.reason })),
   ].map(({ item: { node, database, table }, result, detail }) => ({ node, database, table, result, detail }));
   const columns = ["node", "database", "table", "result", "detail"];
-  return formatted(format, report, [columns, rows], () => pretty(report, standbys, terminal));
+  return formatted(format, report, [columns, rows], () => pretty(report, coverage, terminal));
 }
 
 /** The differences as they are shown to people. Those of standbys that have outvoted the primary become one of the primary. */
@@ -64,7 +63,7 @@ function reversed(difference: ReportedDifference): ReportedDifference {
   return { ...difference, kind: opposite, missing_rows: extra_rows, extra_rows: missing_rows };
 }
 
-function pretty(report: Report, standbys: readonly string[], { colors }: Terminal): string {
+function pretty(report: Report, coverage: Coverage, { colors }: Terminal): string {
   const { primary, not_compared: omissions, equal_nodes: equal } = report;
   const blocks = headlinesOf(report).map((difference) => {
     const { node, relation, groups, suspects, examples, example_pages: pages } = difference;
@@ -94,7 +93,7 @@ function pretty(report: Report, standbys: readonly string[], { colors }: Termina
     gaps.join("\n"),
     ...blocks,
     report.result === "equal" ? colors.green(summary) : summary,
-    ...adviceFor({ ...report, standbys }).map((lines) => lines.map(printable).join("\n")),
+    ...adviceFor({ ...report, ...coverage }).map((lines) => lines.map(printable).join("\n")),
   ]
     .filter((block) => block !== "")
     .join("\n\n");

@@ -167,7 +167,8 @@ async function compare(
   const found = differences
     .filter(({ relation }) => relation === null)
     .map(({ node, table, kind }) => `${node} ${table ?? "database"} ${kind}`);
-  const advice = adviceFor({ ...report, standbys: ["b", "c"] }).flat();
+  const { isLimited, unfinishedTables } = comparison;
+  const advice = adviceFor({ ...report, standbys: ["b", "c"], isLimited, unfinishedTables }).flat();
   const commands = advice.filter((line) => line.startsWith("     ")).map((line) => line.trim());
   return {
     ...report,
@@ -494,6 +495,16 @@ const outcomes: Outcomes = [
   ["a missing table and its index", ({ b }) => Object.assign(b, { rows: null }), reclone("b"), saveFirst],
   ["an unreadable page on the only standby", ({ b }) => b.torn.push(3), reclone("b"), saveFirst, ["b"]],
   ["one sound node", ({ a, b }) => [a.torn.push(3), b.torn.push(3)], [switchTo("c"), ...reclone("a", "b")], saveFirst],
+  ["a primary with an unreadable page", ({ a }) => a.torn.push(3), [switchTo("b"), "pg_replica compare"], /may differ/],
+  ["a torn standby with the only copy of a row", ({ a, b }) => [loseRow(a), b.torn.push(9)], [], /No majority/, ["b"]],
+  ["a torn primary with the only copy of a row", ({ a, b }) => [loseRow(b), a.torn.push(9)], [], /No majority/, ["b"]],
+  ["a torn and outvoted standby", ({ c }) => [loseRow(c), c.torn.push(9)], reclone("c"), saveFirst],
+  [
+    "an index of a table that stays locked",
+    ({ a }) => Object.assign(a, staleIndex, { fail: () => ({ kind: "busy", message: "lock timeout" }) }),
+    [],
+    /^Do not rebuild an index until its table has been compared/,
+  ],
   ["two nodes that disagree", ({ a }) => loseRow(a), [], /include c, .*\n3\. No majority/, ["b"]],
   ["three nodes that disagree", ({ b, c }) => [loseRow(b), loseRow(c, 4)], [], /\n2\. No majority/],
   ["a tie beside an unreadable node", ({ b, c }) => [loseRow(b), c.torn.push(9)], [], /No majority/],
@@ -526,6 +537,16 @@ for (const [what, damage, expected, text, standbys = ["b", "c"]] of outcomes) {
     assert.match(advice, text);
   });
 }
+
+test("a comparison of some tables asks for the rest before a re-clone", async () => {
+  const adviceOf = async (selection: ComparisonOptions["selection"]) =>
+    (await compare(({ c }) => loseRow(c), undefined, { selection })).advice;
+  assert.match(
+    await adviceOf({ ...everything, tables: ["orders"] }),
+    /\n2\. Compare the remaining data.*\n3\. If the rows/,
+  );
+  assert.match(await adviceOf(everything), /\n2\. If the rows/);
+});
 
 test("an extension's index is checked for damage, and an older library's refusal is none", async () => {
   const withFaults = (b: string, c: string) =>
