@@ -1,5 +1,5 @@
 /** Observes a server that is shutting down. It accepts no connections then, and the extension's workers have exited. */
-import { statSync } from "node:fs";
+import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { Activity } from "../../control/server/activity.js";
 import type { ServerProcess, ShutdownProgress } from "../../control/server/shutdown-watch.js";
@@ -74,6 +74,24 @@ const networkSampleEveryMs = 500;
 /** The work on the archiver's current file. `peaks` has the most that each program has moved. */
 let current = { step: "", peaks: new Map<string, number>(), network: new NetworkActivity() };
 let nextNetworkSampleAtMs = 0;
+const queue = { changedAtMs: 0, isReading: false };
+
+/**
+ * When the archiver's queue last changed, as of the previous call. The agent must not wait for the answer, because the
+ * server may be shutting down for the very reason that its WAL volume hangs or has failed.
+ */
+function queueChangedAtMs(pgdata: string): number {
+  if (!queue.isReading) {
+    queue.isReading = true;
+    void stat(join(pgdata, "pg_wal/archive_status"))
+      .catch(() => null)
+      .then((status) => {
+        queue.changedAtMs = status?.mtimeMs ?? queue.changedAtMs;
+        queue.isReading = false;
+      });
+  }
+  return queue.changedAtMs;
+}
 
 /**
  * Each stage of a command counts. A script that polls or retries moves bytes forever, but no attempt gets further. The same
@@ -81,7 +99,7 @@ let nextNetworkSampleAtMs = 0;
  */
 function archiverWork(pgdata: string, archiver: ProcessEntry, table: readonly ProcessEntry[]): Work {
   // The archiver renames a status file after each success. Its title would not do, because update_process_title may be off.
-  const step = String(statSync(join(pgdata, "pg_wal/archive_status"), { throwIfNoEntry: false })?.mtimeMs);
+  const step = String(queueChangedAtMs(pgdata));
   if (current.step !== step) current = { step, peaks: new Map(), network: new NetworkActivity() };
   const { peaks, network } = current;
   const command = descendantsOf(table, archiver.pid);
