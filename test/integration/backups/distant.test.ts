@@ -1,7 +1,7 @@
 // Which directories of a long archive are listed over SFTP, where each file costs a round trip. bench/distant.sh has the times.
 // @postgres installed
 import assert from "node:assert/strict";
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { after, before, test } from "node:test";
 import { readSettings } from "../../../src/features/backups/cli/settings.js";
@@ -11,6 +11,7 @@ import { parseTarget } from "../../../src/features/backups/state/target.js";
 import { listingOf, readContents } from "../../../src/features/backups/tasks/contents.js";
 import { pgbackrest, versionFindings } from "../../../src/features/backups/tasks/pgbackrest.js";
 import { planRestore } from "../../../src/features/backups/tasks/plan-restore.js";
+import { makeRestoredCopy } from "../../../src/features/backups/tasks/restored-copy.js";
 import { account, bindir, major, osUser, runTool, temporaryDirectory } from "../../harness/installation.js";
 import { debianProgram } from "../../support/debian-programs.js";
 import { addOldSegments, nameOfSegment, oldSegmentPath } from "../../support/old-wal.js";
@@ -19,6 +20,8 @@ import { type SftpStore, startSftp } from "../../support/stores.js";
 const program = join(debianProgram("pgbackrest"), "../../pgbackrest/path/pgbackrest");
 const root = temporaryDirectory();
 const [pgdata, calls, archive] = [join(root, "data"), join(root, "calls"), join(root, `sftp/archive/main/${major}-1`)];
+/** If this file exists, the next request for a file of the repository fails, and removes it. */
+const refuseOnce = join(root, "refuse-once");
 const repository = { configFile: join(root, "pgbackrest.conf") };
 /** The newer backup is in directory 5, and the older one in directory 0. */
 const newerSegment = 5 * 256 + 3;
@@ -47,9 +50,9 @@ before(async () => {
   }
   mkdirSync(join(root, "bin"));
   const version = `[ "$1" != version ] || ! cat ${root}/version 2>/dev/null || exit 0`;
-  writeFileSync(join(root, "bin/pgbackrest"), `#!/bin/sh\necho "$*" >>${calls}\n${version}\nexec ${program} "$@"\n`, {
-    mode: 0o755,
-  });
+  const refusal = `case "$*" in *repo-get*) ! rm ${refuseOnce} 2>/dev/null || exit 49 ;; esac`;
+  const script = ["#!/bin/sh", `echo "$*" >>${calls}`, version, refusal, `exec ${program} "$@"`, ""];
+  writeFileSync(join(root, "bin/pgbackrest"), script.join("\n"), { mode: 0o755 });
   process.env.PATH = [join(root, "bin"), process.env.PATH].join(delimiter);
   const values = (flag: string) => sftp.repository.filter((_, index) => sftp.repository[index - 1] === flag);
   const [[repo = ""], [optionsFile = ""]] = [values("--repo"), values("--options-file")];
@@ -124,6 +127,15 @@ test("before a backup is removed, the WAL of the full backups is listed again, a
   contents.listings.forget();
   const { result, listed } = await watch(() => contents.listings.ask(() => chooseExpiry(contents, retention, 0)));
   assert.deepEqual([result?.expired, listed], [[older], [0]]);
+});
+
+test("a restore survives the refusal of a connection that it opens beside its copying", async () => {
+  const [chosen, directory] = [await plan(), join(root, "copy")];
+  writeFileSync(refuseOnce, "");
+  const options = { directory, bindir, tablespaces: null, willArchive: false, isDisposable: true };
+  await makeRestoredCopy(repository, chosen, options);
+  assert(!existsSync(refuseOnce));
+  assert.match(await runTool("pg_controldata", [directory], { LC_ALL: "C" }), /cluster state: +shut down\n/);
 });
 
 test("a pgBackRest that calls itself 2.50 gets a warning, and the installed one does not", async () => {

@@ -26,12 +26,13 @@ export async function makeRestoredCopy(
   options: RestoredCopyOptions,
 ): Promise<Reached> {
   const { directory, bindir, onProgress, change } = options;
-  // Each request to a distant repository takes seconds, so these run beside the restore. Its failure is reported first.
+  // Each request to a distant repository takes seconds, so these run beside the restore. A server that limits its
+  // connections may refuse them then. They are repeated afterwards, so that this does not waste a restore of many hours.
   const run = { signal: options.signal };
-  const details = Promise.all([fetchOutsideFiles(repository, plan, run), objectsIn(repository, plan, run)]);
-  details.catch(() => undefined);
+  const readDetails = () => Promise.all([fetchOutsideFiles(repository, plan, run), objectsIn(repository, plan, run)]);
+  const details = readDetails().catch(() => null);
   await restoreFiles(repository, plan, { ...options, onProgress: (progress) => onProgress?.("restore", progress) });
-  const [outsideFiles, objects] = await details;
+  const [outsideFiles, objects] = (await details) ?? (await readDetails());
   restoreOutsideFiles(outsideFiles, directory);
   const copy = await recoverCopy(repository, plan, {
     ...options,
