@@ -1,7 +1,9 @@
 // Which directories of a long archive are listed over SFTP, where each file costs a round trip. bench/distant.sh has the times.
 // @postgres installed
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import { delimiter, join } from "node:path";
 import { after, before, test } from "node:test";
 import { readSettings } from "../../../src/features/backups/cli/settings.js";
@@ -9,7 +11,7 @@ import { renderConfig } from "../../../src/features/backups/process/config-file.
 import { chooseExpiry } from "../../../src/features/backups/state/expiry.js";
 import { parseTarget } from "../../../src/features/backups/state/target.js";
 import { listingOf, readContents } from "../../../src/features/backups/tasks/contents.js";
-import { pgbackrest, versionFindings } from "../../../src/features/backups/tasks/pgbackrest.js";
+import { failure, pgbackrest, versionFindings } from "../../../src/features/backups/tasks/pgbackrest.js";
 import { planRestore } from "../../../src/features/backups/tasks/plan-restore.js";
 import { makeRestoredCopy } from "../../../src/features/backups/tasks/restored-copy.js";
 import { account, bindir, major, osUser, runTool, temporaryDirectory } from "../../harness/installation.js";
@@ -136,6 +138,18 @@ test("a restore survives the refusal of a connection that it opens beside its co
   await makeRestoredCopy(repository, chosen, options);
   assert(!existsSync(refuseOnce));
   assert.match(await runTool("pg_controldata", [directory], { LC_ALL: "C" }), /cluster state: +shut down\n/);
+});
+
+test("a server that closes new connections, and a connection that is lost, each get a hint", async (t) => {
+  const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => server.close());
+  const port = `--repo1-sftp-host-port=${(server.address() as AddressInfo).port}`;
+  await assert.rejects(pgbackrest(repository, ["repo-ls", port]), { hint: /limit on simultaneous connections/ });
+  for (const code of [-7, -43]) {
+    const output = `ERROR: [053]: unable to list file info for path '/archive': libssh2 error [${code}]`;
+    assert.match(failure(repository, "pgbackrest backup failed", output).hint ?? "", /keep idle connections/);
+  }
 });
 
 test("a pgBackRest that calls itself 2.50 gets a warning, and the installed one does not", async () => {

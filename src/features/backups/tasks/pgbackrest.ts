@@ -224,6 +224,14 @@ const hints: ReadonlyArray<readonly [RegExp, string]> = [
     /public key authentication failed/,
     "The server's user must be able to read repo1-sftp-private-key-file on every data node, and the SFTP server must accept that key.",
   ],
+  [
+    /libssh2 handshake/,
+    "The SFTP server is silent, or closes new connections. Check its log, its port, and any limit on simultaneous connections.",
+  ],
+  [
+    /libssh2 error \[-(7|43)\]/,
+    "The connection to the SFTP server was lost. If only long backups fail, let the server and any firewall keep idle connections for longer.",
+  ],
   [/failed with 40[13]/, "Check the access key, its secret and its permissions."],
   [/No space left|quota exceeded/, 'If it is the repository that is full, enlarge it or lower "backup.keep".'],
 ];
