@@ -557,9 +557,10 @@ define_identity(void)
 				  &pg_replica_advertise_dsn, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
 	define_string("pg_replica.replication_user",
 				  "Role that the other nodes use for streaming, cloning and rewinding.",
-				  "The role needs REPLICATION and a few grants, but not SUPERUSER; see docs/setup/security.md. If set, the "
-				  "user in pg_replica.advertise_dsn only logs in locally. If empty, that user also replicates. Use the same "
-				  "value on all nodes.",
+				  "The role needs REPLICATION and a few grants, but not SUPERUSER; see docs/setup/security.md. If "
+				  "this setting is empty, the other nodes log in as the user in pg_replica.advertise_dsn. If it names "
+				  "a role, the user in pg_replica.advertise_dsn is used only for logins on the node itself. Use the "
+				  "same value on all nodes.",
 				  &pg_replica_replication_user, "", PGC_SIGHUP, 0, NULL);
 	define_string("pg_replica.state_dir",
 				  "Directory of the node's replicated log and identity.",
@@ -673,17 +674,19 @@ define_failover(void)
 							&pg_replica_crash_recovery_timeout_ms, 30000, 0, 86400000, PGC_SIGHUP, GUC_UNIT_MS,
 							NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.maximum_lag_on_failover",
-							"How far a standby may be behind the last known commit of the primary and still be promoted.",
-							"Applies in asynchronous mode, if it is set. The default applies only in some upgraded "
-							"clusters (see docs/operating/upgrades.md), unless pg_replica.maximum_lag_time_on_failover is "
-							"set. -1 disables the limit. A number without a unit is in kilobytes.",
+							"Maximum amount of WAL that a standby may lack and still be promoted automatically.",
+							"The amount is measured up to the last known commit of the primary. This limit applies "
+							"only in asynchronous mode, and normally only if you set it. Some upgraded clusters use "
+							"the default value as long as neither lag limit is set; see docs/operating/upgrades.md. "
+							"-1 disables the limit. A number without a unit is in kilobytes.",
 							&pg_replica_maximum_lag_kb, 1024, -1, MAX_KILOBYTES, PGC_SIGHUP, GUC_UNIT_KB, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.maximum_lag_time_on_failover",
-							"How old the commits that a standby lacks may be for it still to be promoted.",
-							"Applies in asynchronous mode, if it is set. The default applies unless "
-							"pg_replica.maximum_lag_on_failover is set, except in some upgraded clusters (see "
-							"docs/operating/upgrades.md). -1 disables the limit. A number without a unit is in "
-							"milliseconds.",
+							"Maximum time by which a standby may be behind and still be promoted automatically.",
+							"For example, with 10 s, a standby is not promoted if it lacks a commit that was made "
+							"11 s before the primary failed. This limit applies only in asynchronous mode. The default "
+							"value is not used if you set only pg_replica.maximum_lag_on_failover. Some upgraded "
+							"clusters do not use the default value either; see docs/operating/upgrades.md. -1 "
+							"disables the limit. A number without a unit is in milliseconds.",
 							&pg_replica_maximum_lag_time_ms, 10000, -1, 86400000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.rebuild_max_rate",
 							"Maximum amount of data transferred per second when this node is re-cloned.",
@@ -700,9 +703,10 @@ define_failover(void)
 							 &pg_replica_clone_from, 0, clone_from_options, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.wal_space_reserve",
 							"Minimum free space on the pg_wal volume.",
-							"If less is free, or the space would run out within 10 seconds, the primary switches over to a "
-							"standby that has more. A standby keeps twice as much free, by giving up WAL that it retains for "
-							"others. 0 disables the check. A number without a unit is in megabytes.",
+							"If the primary has less free space than this, or would run out within 10 seconds, it "
+							"switches over to a standby that has more free space. A standby keeps twice this amount "
+							"free, by giving up WAL that it retains for others. 0 disables the check. A number "
+							"without a unit is in megabytes.",
 							&pg_replica_wal_space_reserve_mb, 64, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_MB, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.connection_wait",
 							"How long new connections wait for a server that is about to become a writable primary.",

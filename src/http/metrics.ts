@@ -143,7 +143,7 @@ const ownMetrics: readonly Metric[] = [
   { name: "lag_bytes", help: "WAL by which this node is behind the primary.", value: (view) => view.self.lagBytes },
   {
     name: "lag_seconds",
-    help: "Age of the last replayed transaction; 0 when it streams and has replayed all.",
+    help: "Age of the last replayed transaction; 0 if the standby is streaming and has replayed all WAL.",
     value: (view) => view.self.lagSeconds,
   },
   {

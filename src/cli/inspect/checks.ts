@@ -43,7 +43,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   ],
   debian: [
     "setup/debian.md",
-    "Debian's tools list the node under its own version, and their entry has no settings or files that the server would ignore.",
+    "Debian's tools, such as `pg_lsclusters`, list the node under the PostgreSQL version that it runs. The configuration that those tools keep for the node has no settings or files that the server would ignore.",
   ],
   drift: ["operating/parameters.md#drift", "Parameters and access rules match the primary's."],
   failover: [
@@ -62,7 +62,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   indexes: ["operating/upgrades.md#afterwards", "No index still has to be rebuilt after a major upgrade."],
   lag: [
     "concepts/guarantees.md#data-loss-in-asynchronous-mode",
-    "In asynchronous mode, the primary seldom commits more WAL in a second than `maximum_lag_on_failover` allows a standby to lack, if that limit applies.",
+    "`maximum_lag_on_failover` is high enough for the load: the primary seldom commits more than that amount of WAL in one second. This is checked only in asynchronous mode, and only if that limit applies.",
   ],
   lapses: [
     "reference/connections.md#while-the-lease-has-lapsed",
@@ -83,7 +83,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   operation: ["operating/operations.md#failures", "The newest operation has not failed or stopped advancing."],
   pooler: [
     "setup/proxies.md#checks",
-    "Each pooler follows the cluster, accepts and makes new connections, locks no client out, and uses no copies of the passwords.",
+    "Each pooler follows the cluster, accepts and makes new connections, and locks no client out. It looks passwords up in the database, instead of keeping copies that can become outdated.",
   ],
   pools: ["setup/planning.md#sizing", "The proxies' pools cannot together take all of `max_connections`."],
   priority: [

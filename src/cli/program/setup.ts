@@ -60,7 +60,10 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
     .description("wait until a node without data can join or create a cluster, and print the address to join")
     .requiredOption("--node-id <name>", "name of this node", nodeId)
     .requiredOption("--peers <list>", "all nodes, including this one: name=host[:raftport],...")
-    .option("--first", "print nothing and exit once every other node has answered that it has no data")
+    .option(
+      "--first",
+      "let this node create the cluster: exit without an address once all other nodes report that they have no data",
+    )
     .option("--from <host[:raftport]>", "another Raft address to ask")
     .option("--raft-port <port>", "port on which to answer the first node", wholeNumber(1, 65535), 7400)
     .option("--listen-addresses <list>", "addresses to listen on", "*")

@@ -28,7 +28,7 @@ export function addStandbyCommands(program: Command, terminal: Terminal): void {
   );
   add("promote-cluster", "make a standby cluster accept writes")
     .option("--candidate <node>", "node to promote (default: the one with the most WAL)")
-    .option("--allow-data-loss", "proceed although the upstream has not handed over, as after its loss")
+    .option("--allow-data-loss", "proceed although the upstream has not handed over, for example because it is down")
     .option(
       "--force",
       "with --allow-data-loss, proceed although the upstream may be running or its archive has more WAL",

@@ -90,7 +90,7 @@ function addBackupCommands(program: Command, terminal: Terminal): void {
     .option("--node <name>", "node that does the work (default: this one)")
     .option(
       "--directory <directory>",
-      "where on that node (default: backup.scratch_directory, or /var/tmp)",
+      "scratch directory on that node (default: backup.scratch_directory, or /var/tmp)",
       absolutePath,
     )
     .option(...noWait)

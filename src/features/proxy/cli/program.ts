@@ -154,7 +154,7 @@ function addPgbouncerCommands(program: Command, terminal: Terminal): void {
   withTarget(
     pgbouncer
       .command("revoke [id]")
-      .description("revoke a pooler key, and end the access of its poolers; without an ID, name the keys"),
+      .description("revoke a pooler key, and end the access of its poolers; without an ID, list the keys"),
   ).action(async (id: string | undefined, flags: TargetOptions) =>
     terminal.print(await (await agentOf(flags)).call("revokePooler", { id: id ?? "" })),
   );
@@ -180,7 +180,7 @@ function withProxyOptions(command: Command, userHelp: string): Command {
     .option("--token-file <file>", 'on a host without a node: the output of "proxy token", or - for standard input')
     .option(
       "--node-address <host>",
-      "where one of the nodes is now, if all have moved; needed only with a token",
+      "on a host without a node: the new address of any node, if all nodes have changed their addresses",
       parseHost,
     )
     .option("--address <host>", "this machine's name in connection strings (default: its IP address)", parseHost)

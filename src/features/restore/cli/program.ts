@@ -98,8 +98,7 @@ function withRestoreTarget(command: Command): Command {
 
 /** The options of `restore` that only `runRestoreInto` uses. */
 function addIntoOptions(command: Command): Command {
-  return withRepository(command.option("--into <directory>", "start a separate read-only copy there instead")).option(
-    "--bindir <directory>",
-    "with --into: directory of the PostgreSQL executables (default: detected)",
-  );
+  return withRepository(
+    command.option("--into <directory>", "start a read-only copy in this directory instead of restoring the cluster"),
+  ).option("--bindir <directory>", "with --into: directory of the PostgreSQL executables (default: detected)");
 }

@@ -60,7 +60,11 @@ function addRotateCommand(program: Command, terminal: Terminal): void {
   const rotate = program.command("rotate").description("replace the cluster secret, the database passwords or the CA");
   withChange(withTarget(rotate))
     .addArgument(new Argument("[credential...]", "what to replace").choices([...credentials, "all"]))
-    .option("--skip <nodes>", "nodes that are down and enroll again later, separated by commas", nodeList)
+    .option(
+      "--skip <nodes>",
+      "leave out these nodes that are down, separated by commas; each later needs a join token",
+      nodeList,
+    )
     .option("--force", "replace the passwords even if other programs are logged in with them")
     .option("--confirm", "confirm that clients trust the new CA; when starting a rotation, skip the wait for clients")
     .addOption(
