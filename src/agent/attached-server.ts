@@ -97,6 +97,7 @@ export function attachedServer(
       hooks,
       hostAddresses,
       isWritable: () => lease.live && lease.open && !serverStatus.serverGone,
+      holdsLease: () => lease.live,
     }),
     lastingHang: new LastingHang({ health, loop, config }),
     lostClients: { tick: lostClientsJob(() => env.server, log) },

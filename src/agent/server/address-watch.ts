@@ -4,6 +4,9 @@
  *
  * The agent does not know which address `on_role_change` has added, so it repeats the `primary` call when any address
  * disappears. The repetition is queued like every other call, and so cannot follow the call that gives the address up.
+ *
+ * A slow call can still outlive its agent, which exits when its server is demoted, and add the address after the next agent's
+ * `standby` call. So a node that is not the primary repeats its last call when its host gains an address.
  */
 
 import { describeError } from "../../control/errors.js";
@@ -19,11 +22,13 @@ const retryAfterMs = 10_000;
 const maxSuccessfulCalls = 2;
 
 interface AddressWatchOptions extends Pick<NodeContext, "log" | "clock"> {
-  readonly hooks: Pick<Hooks, "canRepeatPrimary" | "repeatPrimary">;
+  readonly hooks: Pick<Hooks, "canRepeatPrimary" | "repeatPrimary" | "canRepeatDemotion" | "repeatRole">;
   /** Absent in the simulator. */
   readonly hostAddresses: (() => Promise<readonly string[]>) | undefined;
   /** True if the server accepts writes at this instant. */
   readonly isWritable: () => boolean;
+  /** Also true during a promotion, when `pre_promote` may add an address. */
+  readonly holdsLease: () => boolean;
 }
 
 interface Loss {
@@ -35,25 +40,50 @@ export class AddressWatch {
   readonly #options: AddressWatchOptions;
   /** The addresses that the host has had while this node was the primary. The value is null for one that it still has. */
   readonly #known = new Map<string, Loss | null>();
+  /** The addresses at the last reading, in any role. Null before the first. */
+  #previous: readonly string[] | null = null;
+  /** The addresses that have caused a call since this node was the primary. Each causes one, because the hook may add it itself. */
+  readonly #gained = new Set<string>();
   /** The addresses are also read during a call, so that one which the hook has added is noticed even if it is lost again. */
   readonly #look = singleFlight(() => this.#readAddresses());
   readonly #restore = singleFlight(() => this.#callHook());
 
   constructor(options: AddressWatchOptions) {
     this.#options = options;
+    // The first reading precedes the agent's first call, so that an address which is added just after that call counts as new.
+    this.#look();
   }
 
   tick(): void {
-    if (this.#options.hooks.canRepeatPrimary) this.#look();
+    const { canRepeatPrimary, canRepeatDemotion } = this.#options.hooks;
+    if (canRepeatPrimary) this.#gained.clear();
     else this.#known.clear();
+    if (canRepeatPrimary || canRepeatDemotion) this.#look();
   }
 
   async #readAddresses(): Promise<void> {
-    const { hostAddresses, log, clock } = this.#options;
+    const { hostAddresses, hooks, log } = this.#options;
     const present = await hostAddresses?.().catch((error: unknown) => {
       log.debug(`could not read this host's addresses: ${describeError(error)}`);
     });
     if (present === undefined) return;
+    const previous = this.#previous ?? present;
+    this.#previous = present;
+    if (hooks.canRepeatPrimary) this.#noticeLosses(present);
+    else this.#noticeGains(present.filter((address) => !previous.includes(address)));
+  }
+
+  #noticeGains(added: readonly string[]): void {
+    const { hooks, holdsLease, log } = this.#options;
+    const addresses = added.filter((address) => !this.#gained.has(address));
+    if (addresses.length === 0 || !hooks.canRepeatDemotion || holdsLease()) return;
+    for (const address of addresses) this.#gained.add(address);
+    log.info(`running pg_replica.on_role_change again, because this host has gained ${addresses.join(", ")}`);
+    hooks.repeatRole();
+  }
+
+  #noticeLosses(present: readonly string[]): void {
+    const { clock } = this.#options;
     for (const [address, loss] of this.#known) {
       if (loss === null) this.#known.set(address, { successfulCalls: 0, callAtMs: clock.now() });
     }

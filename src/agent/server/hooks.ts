@@ -129,6 +129,11 @@ export class Hooks {
     return this.#lastCall?.role === "primary" && !this.#isSwitchingOver && this.#options.config().onRoleChange !== "";
   }
 
+  /** True if `on_role_change` is configured, and the role is "fenced" or "standby". */
+  get canRepeatDemotion(): boolean {
+    return this.#lastCall !== null && this.#lastCall.role !== "primary" && this.#options.config().onRoleChange !== "";
+  }
+
   /**
    * Repeats the "primary" call. Resolves with true if the hook ran and succeeded.
    *

@@ -92,6 +92,20 @@ function declare(): void {
     }
   });
 
+  scenario("an address that a late call adds to a former primary is removed again", async (cluster) => {
+    const { primary } = await standing(cluster);
+    const [next = ""] = names(cluster).filter((name) => name !== primary);
+    const switched = await pgReplica(cluster, next, "switchover", "--candidate", next, "--yes");
+    assert.equal(switched.code, 0, switched.err);
+    await cluster.waitForHealthy();
+    await expectHolder(cluster, next);
+    // A slow call of the former agent ends like this.
+    assert.equal(on(primary, "/usr/local/sbin/vip", `${address}/24`, "eth0", "primary").status, 0);
+    await waitFor("the address to be removed", () => holders(cluster) === next, 60_000, 200);
+    on(next, "/usr/local/sbin/vip", `${address}/24`, "eth0", "primary");
+    await expectHolder(cluster, next);
+  });
+
   scenario("the address follows a crash, and a primary that stays down gives it up", async (cluster) => {
     const others = (name: string) => names(cluster).filter((other) => other !== name);
     const { primary } = await standing(cluster);

@@ -237,6 +237,7 @@ class Node {
   readonly addresses = new Set([own, other]);
   readonly calls: string[] = [];
   isWritable = true;
+  holdsLease = false;
   command = "vip";
   /** Runs at the end of each call, and returns its failure. */
   duringHook: () => Promise<string | null> = async () => null;
@@ -257,6 +258,7 @@ class Node {
     hooks: this.hooks,
     hostAddresses: async () => [...this.addresses],
     isWritable: () => this.isWritable,
+    holdsLease: () => this.holdsLease,
   });
 
   static async primary(): Promise<Node> {
@@ -341,6 +343,42 @@ test("a repetition that waits behind a slow call is dropped if the lease ends me
   node.isWritable = false;
   endCall(null);
   assert.deepEqual(await node.run(60), []);
+});
+
+test("an address that a late call adds after a demotion is removed by one more call", async () => {
+  for (const role of ["fenced", "standby"] as const) {
+    const node = await Node.primary();
+    node.hooks.roleChanged(role, token);
+    assert.deepEqual(await node.run(10), [role]);
+    node.addresses.add(virtual);
+    assert.deepEqual(await node.run(1), [role]);
+    assert(!node.addresses.has(virtual));
+    assert.deepEqual(await node.run(60), []);
+  }
+});
+
+test("an address that is added between a new agent's first call and its first tick is removed too", async () => {
+  const node = new Node();
+  await settle();
+  node.hooks.roleChanged("standby", token);
+  await settle();
+  node.addresses.add(virtual);
+  assert.deepEqual(await node.run(10), ["standby", "standby"]);
+});
+
+test("an address that keeps returning to a standby causes one call, and none during a promotion", async () => {
+  const node = await Node.primary();
+  node.hooks.roleChanged("standby", token);
+  await node.run(10);
+  for (const expected of [["standby"], [], []]) {
+    node.addresses.add("10.0.0.7");
+    assert.deepEqual(await node.run(5), expected);
+    node.addresses.delete("10.0.0.7");
+    assert.deepEqual(await node.run(5), []);
+  }
+  node.holdsLease = true;
+  node.addresses.add(virtual);
+  assert.deepEqual(await node.run(5), []);
 });
 
 test("an address that pre_switchover has removed stays away until the switchover is canceled", async () => {
