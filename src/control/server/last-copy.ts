@@ -74,7 +74,7 @@ export function suspicionFinding(
   const reinit = `save what you need from this node and run "pg_replica reinit ${selfName}"`;
   switch (suspicion.cause) {
     case "pages": {
-      const fix = `This node's log names the pages. Switch over to a sound standby and re-clone ${source}, or repair the pages and restart this node. To copy them as they are, ${reinit}.`;
+      const fix = `This node's log names the pages. Run "pg_replica compare" and follow its report, or repair the pages and restart this node. To copy them as they are, ${reinit}.`;
       return { ...keeps("which has pages with bad checksums", fix), level: "error" };
     }
     case "wal":
@@ -95,7 +95,7 @@ export function suspicionFinding(
 /** The finding for a node that has no data to keep, and whose clone has failed on a checksum. */
 export function damagedSourceFinding(source: string, selfName: string): Finding {
   const problem = `it has no usable data, and does not clone ${source}, which has pages with bad checksums`;
-  const fix = `This node's log names the pages. Switch over to a sound standby and re-clone ${source}, or repair the pages and restart this node. To copy them as they are, run "pg_replica reinit ${selfName}".`;
+  const fix = `This node's log names the pages. Run "pg_replica compare" and follow its report, or repair the pages and restart this node. To copy them as they are, run "pg_replica reinit ${selfName}".`;
   return { ...warning("reclone", source, problem, fix), level: "error" };
 }
 
