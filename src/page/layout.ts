@@ -91,7 +91,8 @@ export function memberTone(member: PageMember): Tone {
 }
 
 export function pill(state: PageState): { readonly text: string; readonly tone: Tone } {
-  if (!state.quorum) return { text: "no majority", tone: "bad" };
+  // True whether members are missing or an election has failed. The headline says which.
+  if (!state.quorum) return { text: "no Raft leader", tone: "bad" };
   if (isStopped(state)) return { text: "stopped for an operation", tone: "warn" };
   if (state.phase !== "steady" && state.phase !== "empty") return { text: "failover in progress", tone: "warn" };
   if (state.upstream === undefined) {

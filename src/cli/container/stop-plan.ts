@@ -1,7 +1,13 @@
 /** Decides what a node must still do before its container stops. */
 import { majorityOf } from "../../control/state/queries.js";
 import type { MemberView, NodeView } from "../../control/view/node-view.js";
-import { hasVote, isRoleChangeAdvancing, leadingMember, whyNotPromoted } from "../../control/view/progress.js";
+import {
+  hasVote,
+  isRoleChangeAdvancing,
+  leadingMember,
+  whyNoQuorum,
+  whyNotPromoted,
+} from "../../control/view/progress.js";
 
 export type StopStep =
   | { readonly kind: "stop" | "leave" }
@@ -20,7 +26,7 @@ export function nextStopStep(view: NodeView, staying: readonly string[]): StopSt
     return self.raftRole === "none" ? { kind: "stop" } : wait("the other nodes still count this node's vote");
   }
   // There is no service to protect, and a restart may be the remedy.
-  if (!view.quorum) return stays(self.name) ? { kind: "stop" } : wait("the cluster has no majority");
+  if (!view.quorum) return stays(self.name) ? { kind: "stop" } : wait(`this node ${whyNoQuorum(view)}`);
   const leading = leadingMember(view);
   if (leading === undefined || view.switchover !== undefined)
     return wait("the cluster is changing its primary", isRoleChangeAdvancing(view));

@@ -127,7 +127,7 @@ function why(view: NodeView): string {
       return `${view.primary ?? "A node"} is being promoted, and will then accept writes.`;
     case "steady":
       if (!view.quorum) {
-        return "This node cannot start one without a majority. The other members may already have a new primary: ask one of them.";
+        return `This node cannot start one, because it ${whyNoQuorum(view)}. The other members may already have a new primary: ask one of them.`;
       }
       if (view.standbyCluster !== undefined)
         return 'None will start in a standby cluster. "pg_replica promote-cluster" gives it a primary.';

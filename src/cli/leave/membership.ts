@@ -8,6 +8,7 @@ import { localSocketPath } from "../../agent/process/local-socket.js";
 import { findCopy } from "../../agent/process/location.js";
 import { activeOperation, operationName } from "../../control/operations/progress.js";
 import type { NodeView } from "../../control/view/node-view.js";
+import { electionHint, whyNoQuorum } from "../../control/view/progress.js";
 import { withParameters } from "../../postgres/client/conninfo.js";
 import { readJournal } from "../../postgres/prepare/journal.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
@@ -52,10 +53,12 @@ export async function decide(node: LocalNode, isForced: boolean, terminal: Termi
   if (isNotedAsRemoved(stateDir) || (await readSuperseded(stateDir)) !== null) return { departure: readOnly, view };
   if (agent === null || !view?.quorum) {
     if (isForced || (isWitness && (await readMeta(stateDir)) === null)) return { departure: readOnly, view };
+    const problem = agent === null ? "is not running" : view === null ? "does not answer" : whyNoQuorum(view);
+    const remedy = (view && electionHint(view)) ?? "Bring it and its cluster back first.";
     throw new CliError(
       "not-ready",
-      `node "${nodeId}" is ${agent === null ? "not running" : "not connected to a majority of its cluster"}`,
-      "Bring it and its cluster back first. To leave without the cluster's agreement, as a read-only server, add --force.",
+      `node "${nodeId}" ${problem}`,
+      `${remedy} To leave without the cluster's agreement, as a read-only server, add --force.`,
     );
   }
   const operation = activeOperation(view);

@@ -8,7 +8,7 @@ import { lockoutHint } from "../../control/api/exclusion.js";
 import { isAgentAlive } from "../../control/api/outlook.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { activeOperation } from "../../control/operations/progress.js";
-import { leadingMember, streamsWithoutConnections } from "../../control/view/progress.js";
+import { leadingMember, streamsWithoutConnections, whyNoQuorum } from "../../control/view/progress.js";
 import { ServerProgress } from "../../control/view/server-progress.js";
 import { isNotedAsRemoved } from "../../storage/removal.js";
 import { sha256 } from "../../transport/join-token.js";
@@ -214,7 +214,8 @@ async function waitForNode({ flags, plan, service }: Run): Promise<void> {
     progress.note(view);
     const { self, members, quorum, waitingFor } = view;
     const member = members.find(({ id }) => id === self.id);
-    if (!quorum || member === undefined) return "it is not connected to a majority of the cluster";
+    if (member === undefined) return "it is not connected to a majority of the cluster";
+    if (!quorum) return `it ${whyNoQuorum(view)}`;
     if (flags.address !== undefined && member.host !== plan.address) return "the cluster still has its old address";
     // Such a standby gets its vote when it opens, which may be hours away.
     if (streamsWithoutConnections(member)) return true;

@@ -11,12 +11,15 @@ import { findAgent, onlySocket } from "../../../src/cli/client/agent-client.js";
 import { askSocket } from "../../../src/cli/client/agent-socket.js";
 import { CliError, errorLines, exitCodeOf } from "../../../src/cli/errors.js";
 import { runReport } from "../../../src/cli/inspect/report.js";
+import { decide } from "../../../src/cli/leave/membership.js";
 import { runForceQuorum } from "../../../src/cli/manage/force-quorum.js";
 import { runMaintenance } from "../../../src/cli/manage/maintenance.js";
 import { runRemove } from "../../../src/cli/manage/remove.js";
 import { waitForRestart } from "../../../src/cli/manage/restart.js";
 import { runFlush } from "../../../src/cli/manage/schedule.js";
 import { supervise } from "../../../src/cli/service/supervise.js";
+import { requireRestorable } from "../../../src/features/restore/cli/cluster.js";
+import { formatStateDir } from "../../../src/storage/meta.js";
 import { primaryView } from "../http/fake-view.js";
 import { type FakeAgent, fakeTerminal, startFakeAgent } from "./fake-agent.js";
 
@@ -215,4 +218,29 @@ test("a command that never completes is reported as a failure", () => {
   const ended = spawnSync(process.execPath, ["--input-type=module", "-e", code], { encoding: "utf8" });
   assert.equal(ended.status, 1);
   assert.match(ended.stderr, /^error: the command ended unexpectedly\n/);
+});
+
+/** The view of a node that knows no Raft leader, and last heard from the others at that time. */
+function leaderless(lastSeenMs: number) {
+  return primaryView({ quorum: false, members: primaryView().members.map((member) => ({ ...member, lastSeenMs })) });
+}
+
+test("restore mentions force-quorum only if members are missing", () => {
+  assert.throws(() => requireRestorable(leaderless(60_000)), { message: /cannot reach/, hint: /force-quorum/ });
+  assert.throws(() => requireRestorable(leaderless(100)), {
+    code: "no-leader",
+    message: /knows no Raft leader/,
+    hint: /^Wait for the election/,
+  });
+});
+
+test("leave tells a failed election from missing members", async () => {
+  let lastSeenMs = 60_000;
+  agent = await startFakeAgent(() => leaderless(lastSeenMs), ".s.pg_replica.7400");
+  const meta = { nodeName: "a", incarnation: "1", clusterId: "c", systemIdentifier: "", raftId: 1 };
+  await formatStateDir(agent.directory, { format: 1, ...meta });
+  const witness = { isWitness: true, nodeId: "a", stateDir: agent.directory, raftPort: 7400 } as never;
+  await assert.rejects(decide(witness, false, fakeTerminal()), { message: /cannot reach/, hint: /^Bring it/ });
+  lastSeenMs = 100;
+  await assert.rejects(decide(witness, false, fakeTerminal()), { message: /no Raft leader/, hint: /^Wait for/ });
 });

@@ -124,7 +124,7 @@ test("the summary covers a healthy cluster, a pause, a failover and a lost major
   assert.equal(headline(state), "a is the primary, and 2 of 2 standbys are streaming.");
   assert.equal(pill({ ...state, paused: true }).text, "failover paused");
   assert.equal(pill({ ...state, phase: "recruit" }).text, "failover in progress");
-  assert.equal(pill({ ...state, quorum: false }).tone, "bad");
+  assert.deepEqual(pill({ ...state, quorum: false }), { text: "no Raft leader", tone: "bad" });
   assert.match(headline({ ...state, quorum: false }), /a cannot reach a majority/);
   const members = primaryView().members.map((member) => ({ ...member, lastSeenMs: 100 }));
   assert.match(headline(pageState(primaryView({ quorum: false, members }), true)), /^a knows no Raft leader, although/);

@@ -13,7 +13,7 @@ import { exclusionOf } from "../../../control/operations/conflict.js";
 import { compareLsn } from "../../../control/values/lsn.js";
 import { byOrder } from "../../../control/values/order.js";
 import type { MemberView, NodeView } from "../../../control/view/node-view.js";
-import { healthyPrimary, whyNotPromoted } from "../../../control/view/progress.js";
+import { electionHint, healthyPrimary, whyNoQuorum, whyNotPromoted } from "../../../control/view/progress.js";
 import { archiveNow } from "../../backups/cli/archive-present.js";
 import type { RestorePlan } from "../../backups/state/plan.js";
 import {
@@ -94,7 +94,8 @@ async function withRetries<T>(request: () => Promise<T>): Promise<T> {
   }
 }
 
-function requireRestorable(view: NodeView): void {
+/** @throws CliError */
+export function requireRestorable(view: NodeView): void {
   if (view.standbyCluster !== undefined) {
     throw new CliError(
       "standby-cluster",
@@ -103,9 +104,11 @@ function requireRestorable(view: NodeView): void {
     );
   }
   if (!view.quorum) {
+    const message = `a restore needs a majority of the members, and node "${view.self.name}" ${whyNoQuorum(view)}`;
     const hint =
+      electionHint(view) ??
       "Start the missing nodes. If they are lost, see pg_replica force-quorum and pg_replica setup --restore.";
-    throw new CliError("no-leader", "a restore needs a majority of the members", hint, exitCodes.failed);
+    throw new CliError("no-leader", message, hint, exitCodes.failed);
   }
   const conflict = exclusionOf(view);
   if (conflict === null) return;

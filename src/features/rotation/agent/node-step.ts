@@ -258,7 +258,8 @@ function lost(credential: Credential): CommandError {
 
 /** A restarted agent's state can be older than its files, so a majority confirms it first. @throws CommandError */
 export async function confirmedRotation(context: CommandContext, id: StepId): Promise<ActiveRotation> {
-  if (!(await context.confirmState?.())) throw new CommandError("no-leader", "no majority is reachable");
+  if (!(await context.confirmState?.()))
+    throw new CommandError("no-leader", "no majority has confirmed this node's state");
   requireNoConflict(context, id);
   const rotation = activeRotation(context.state());
   if (rotation === undefined) throw new CommandError("no-operation", `operation ${id.operation} is not a rotation`);
