@@ -69,7 +69,7 @@ describe("root and another user's files", { skip }, () => {
     chmodSync(path("calls"), 0o666);
     directory("bin");
     const standIn = `#!/bin/sh\necho "$(id -ru) \${0##*/} $1" >>${path("calls")}\n[ "$1" != --describe-config ] || echo port\n`;
-    for (const name of ["postgres", "pg_controldata"]) file(`bin/${name}`, standIn, 0, 0o755);
+    for (const name of ["postgres", "pg_controldata", "pg_replica_supervise"]) file(`bin/${name}`, standIn, 0, 0o755);
   });
   afterEach(() => rmSync(base, { recursive: true }));
 
@@ -168,6 +168,25 @@ describe("root and another user's files", { skip }, () => {
       assert.deepEqual([...new Set(users)], [String(owner)], text);
     });
   }
+
+  test("supervise starts its loop as the data directory's owner", () => {
+    // Without PG_VERSION, it does not look for the installed programs of that version.
+    const { text } = run("supervise", "-D", "home/data", "--bindir", "bin");
+    assert.match(readFileSync(path("calls"), "utf8"), new RegExp(`^${owner} pg_replica_supervise`, "m"), text);
+  });
+
+  test("a container's witness takes its variables only after it has become the owner of their file", () => {
+    directory("lib");
+    directory("lib/pg_replica", owner);
+    file("lib/pg_replica/witness.env", "PG_REPLICA_STATE_DIR=/state\n", owner);
+    const script = `import { Command } from "commander";
+      import { applyContainerDefaults } from "${import.meta.resolve("../../../../src/cli/container/defaults.js")}";
+      applyContainerDefaults(new Command("witness"));
+      console.log("%s %s", process.getuid(), process.env.PG_REPLICA_STATE_DIR);`;
+    const inContainer = 'mount --bind "$0" /var/lib && exec "$1" --input-type=module -e "$2"';
+    const args = ["--mount", "sh", "-c", inContainer, path("lib"), process.execPath, script];
+    assert.equal(execFileSync("unshare", args, { encoding: "utf8" }), `${owner} /state\n`);
+  });
 
   test("restore --into does not resume a copy that another user has prepared", () => {
     directory("copy", other);
