@@ -29,7 +29,7 @@ for (const release of [debian12, debian13]) {
       await assert.rejects(run("pg_replica demo --failover"), /hint: Run "pg_replica install-extension"/);
       await run(command(/^pg_replica install-extension/));
       await run(`grep -x Environment=PGBIN=/usr/lib/postgresql/${release.major}/bin /usr/local/lib/systemd/system/*`);
-      assert.match(await run(command(/^pg_replica demo/)), /ok: \w was rewound/);
+      assert.match(await run(command(/^pg_replica demo/)), /All checks passed/);
     });
   }
 }

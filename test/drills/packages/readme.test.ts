@@ -22,7 +22,7 @@ for (const release of [debian12, debian13]) {
       assert.equal(await machine.run("command -v gcc pg_config || true"), "", "no build tools were installed");
     }
 
-    assert.match(await inSource(machine, `${install}\n${demo}`), /ok: \w was rewound/);
+    assert.match(await inSource(machine, `${install}\n${demo}`), /All checks passed/);
     assert.match(await machine.run("su - user -c 'pg_replica --version'"), /^\d+\.\d+/);
     assert.equal(await machine.run("ls /usr/lib/postgresql"), String(release.major));
     assert.equal(await machine.run("pg_lsclusters --no-header"), "");
