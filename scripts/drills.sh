@@ -24,7 +24,7 @@ plan_program systemd-nspawn systemd-container
 plan_debian_packages gpg gpg-agent gpgv apt-utils
 prepare_build
 [[ ${files[*]} != */image/* ]] || scripts/test-tools/container-tools.sh >/dev/null
-if [[ ${files[*]} = */ansible.test.js* ]]; then
+if [[ ${files[*]} = */ansible* ]]; then
   scripts/test-tools/ansible.sh >/dev/null
   scripts/test-tools/ansible.sh --newest >/dev/null
 fi
