@@ -113,7 +113,9 @@ scenario("proxy setup tells a program whether it changes anything, and a dry run
     return JSON.parse((await run(cluster, ...command)).out);
   };
   const url = `postgresql://127.0.0.1:${proxy.primaryPort}/postgres`;
-  assert.deepEqual(await setUp("--token-file", join(cluster.directory, "token")), { changed: false, url });
+  // This cluster has no TLS.
+  const unchanged = { changed: false, url, verified_url: null };
+  assert.deepEqual(await setUp("--token-file", join(cluster.directory, "token")), unchanged);
   assert.deepEqual(await setUp("--admit", "10.1.0.0/24", "--dry-run"), { changed: true, url });
   assert.equal((await setUp("--server-ca", poolerPaths(proxy.directory).cert, "--dry-run")).changed, true);
   assert.deepEqual(await setUp("--dry-run"), { changed: false, url });
