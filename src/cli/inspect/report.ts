@@ -15,12 +15,12 @@ import {
   constants,
   existsSync,
   fstatSync,
+  lstatSync,
   mkdirSync,
   mkdtempSync,
   openSync,
   readdirSync,
   readSync,
-  statSync,
   writeFileSync,
 } from "node:fs";
 import { arch, cpus, freemem, loadavg, release, tmpdir, totalmem } from "node:os";
@@ -194,8 +194,13 @@ async function configurationFiles({ pgdata, configFile }: Place): Promise<Config
   ]);
   const names = new Map<string, string>();
   for (const { directory, prefix } of places) {
-    for (const name of existsSync(directory) ? readdirSync(directory) : []) {
-      if (name.endsWith(".conf")) names.set(join(directory, name), `${prefix}/${name}`);
+    try {
+      for (const name of namesIn(directory)) {
+        if (name.endsWith(".conf")) names.set(join(directory, name), `${prefix}/${name}`);
+      }
+    } catch {
+      // Reading the directory as a file puts the reason into the report.
+      names.set(directory, `${prefix}.txt`);
     }
   }
   const { files, lines } = await readConfigTree([configFile, join(pgdata, "postgresql.auto.conf")]);
@@ -233,6 +238,10 @@ async function publicFiles(
   }));
 }
 
+function namesIn(directory: string): string[] {
+  return existsSync(directory) ? followSafely(directory, "read", (name) => readdirSync(name)) : [];
+}
+
 function readQuietly(path: string): string {
   try {
     return readTextSync(path);
@@ -268,8 +277,8 @@ async function machineParts({ pgdata, bindir }: Place): Promise<Part[]> {
 /** Lists names, sizes and times only. `meta` and the rejoin intent are text, so their contents are included. */
 function stateListing({ pgdata }: Place): string {
   const directory = join(pgdata, "pg_replica");
-  const rows = (existsSync(directory) ? readdirSync(directory) : []).map((name) => {
-    const { size, mtime, mode } = statSync(join(directory, name));
+  const rows = namesIn(directory).map((name) => {
+    const { size, mtime, mode } = lstatSync(join(directory, name));
     return `${(mode & 0o7777).toString(8)} ${String(size).padStart(12)} ${mtime.toISOString()} ${name}`;
   });
   const texts = ["meta", "rejoin.json"].filter((name) => existsSync(join(directory, name)));
@@ -302,7 +311,7 @@ async function logParts({ pgdata }: Place, named: readonly string[], serverLogs:
 }
 
 function tail(file: string): string {
-  const fd = followSafely(file, (name) => openSync(name, "r"));
+  const fd = followSafely(file, "read", (name) => openSync(name, "r"));
   try {
     const { size } = fstatSync(fd);
     const length = Math.min(size, keptLogBytes);
@@ -323,7 +332,7 @@ async function pack(output: string, parts: readonly Part[]): Promise<void> {
     const args = ["-C", directory, "-czf", "-", "pg_replica-report"];
     const { stdout } = await promisify(execFile)("tar", args, { encoding: "buffer", maxBuffer: maxLargeFileBytes });
     // The file is created exclusively and opened only once, so that a planted link or file is never written to.
-    followSafely(dirname(output), (name) =>
+    followSafely(dirname(output), "write", (name) =>
       writeFileSync(join(name, basename(output)), stdout, { mode: 0o600, flag: "wx" }),
     );
   } catch (error) {

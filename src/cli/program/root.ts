@@ -16,7 +16,7 @@ const agentCommands = ["agent", "stand-in", "witness"];
 export function limitRoot(program: Command): void {
   program.hook("preSubcommand", (_, command) => {
     if (agentCommands.includes(command.name())) return;
-    setRootOpener((path) => followSafely(path, (name) => openSync(name, "r")));
+    setRootOpener((path) => followSafely(path, "read", (name) => openSync(name, "r")));
     command.hook("preAction", (_, leaf) => {
       const name = leaf === command ? command.name() : `${command.name()} ${leaf.name()}`;
       const { pgdata, directory } = leaf.opts<{ pgdata?: string; directory?: string }>();

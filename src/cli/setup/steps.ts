@@ -19,6 +19,7 @@ import { CliError, describeError, exitCodeOf, exitCodes, hintOf } from "../error
 import { initdbArguments } from "../node/initdb-options.js";
 import { serverMajor, walSegmentBytes } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
+import { prefixToBecome } from "../privileges/root.js";
 import { ownProgram } from "../run.js";
 import { type AdoptionFlags, describeChangedSettings, readAdoptedSettings } from "./adoption.js";
 import { createClusterFromCopy } from "./cluster-from-copy.js";
@@ -26,7 +27,7 @@ import { checkToken, generateCredentials, redeemToken } from "./credentials.js";
 import { createDataDirectory, type DataSource } from "./data-directory.js";
 import { setStartMode } from "./debian.js";
 import { type Advice, writeDebianFiles } from "./debian-files.js";
-import { becomeServerUser, cleanEnvironment } from "./host.js";
+import { becomeServerUser, cleanEnvironment, serverAccount } from "./host.js";
 import type { OwnCertificates } from "./inputs.js";
 import { type CredentialsPlan, type Plan, serverUser } from "./layout.js";
 import { readLocalNode } from "./local-node.js";
@@ -81,7 +82,7 @@ export async function askServerUser<Q extends Question>(question: Q): Promise<An
  * @param command a hidden command that calls `serveStep`
  */
 export async function runInChild(command: string, step: object): Promise<string> {
-  const [program = "", ...args] = ownProgram();
+  const [program = "", ...args] = [...prefixToBecome(serverAccount), ...ownProgram()];
   const child = spawn(program, [...args, command], {
     cwd: "/",
     env: cleanEnvironment(),

@@ -4,10 +4,12 @@ import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import {
   chmodSync,
+  cpSync,
   existsSync,
   lchownSync,
   mkdirSync,
   mkdtempSync,
+  openSync,
   readFileSync,
   rmSync,
   statSync,
@@ -16,16 +18,19 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { afterEach, beforeEach, describe, test } from "node:test";
+import { afterEach, beforeEach, describe, mock, test } from "node:test";
 import { findAccount, ownerOf } from "../../../../src/cli/privileges/accounts.js";
+import { followSafely } from "../../../../src/cli/privileges/root.js";
 import { readLocalNode } from "../../../../src/cli/setup/local-node.js";
 import { clearPendingChanges } from "../../../../src/features/proxy/cli/directory/pending-changes.js";
+import { setRootOpener } from "../../../../src/storage/limited-read.js";
 
 const skip = process.getuid?.() !== 0 && "NOT TESTED: this test must run as root";
 const [owner, other] = [4242, 4343];
 /** A report keeps numbers, and the values of known settings. */
 const secret = "987654321";
 let base = "";
+let program: string[] = [];
 const path = (name: string) => join(base, name);
 
 function directory(name: string, uid = 0, mode = 0o755): void {
@@ -46,7 +51,7 @@ function link(name: string, target: string, uid = owner): void {
 function run(...args: string[]): { status: number | null; text: string } {
   const env = { PATH: process.env.PATH };
   const options = { cwd: base, env, encoding: "utf8", timeout: 120_000 } as const;
-  const { status, stdout, stderr } = spawnSync(process.execPath, [resolve("dist/pg_replica.mjs"), ...args], options);
+  const { status, stdout, stderr } = spawnSync(process.execPath, [...program, ...args], options);
   return { status, text: stdout + stderr };
 }
 
@@ -56,10 +61,29 @@ function report(pgdata: string, ...more: string[]): string {
   return execFileSync("tar", ["-xOzf", path("private/report.tar.gz")], { encoding: "utf8" });
 }
 
-describe("root and another user's files", { skip }, () => {
+/** Imitates Debian 13's Node.js, in this process and in the program. The drills `readme` and `npm` run the real one. */
+function refuseSetuid(): void {
+  const refuse = () => {
+    throw Object.assign(new Error("disabled: io_uring may be enabled"), { code: "ERR_INVALID_STATE" });
+  };
+  const calls = ["setuid", "seteuid", "setgid", "setegid", "setgroups"] as const;
+  for (const call of calls) mock.method(process as Required<typeof process>, call, refuse);
+  setRootOpener((name) => followSafely(name, "read", (safeName) => openSync(safeName, "r")));
+  file("refuse.cjs", `for (const call of ${JSON.stringify(calls)}) process[call] = ${refuse};`, 0, 0o644);
+  // Another user must be able to start the program again.
+  cpSync("dist/pg_replica.mjs", path("pg_replica.mjs"));
+  program = ["--require", path("refuse.cjs"), path("pg_replica.mjs")];
+}
+
+describe("root and another user's files", { skip }, () => testPrivileges(true));
+describe("the same, if Node.js refuses setuid()", { skip }, () => testPrivileges(false));
+
+function testPrivileges(canSetUser: boolean): void {
   beforeEach(() => {
     base = mkdtempSync(join(tmpdir(), "pgr-"));
     chmodSync(base, 0o755);
+    program = [resolve("dist/pg_replica.mjs")];
+    if (!canSetUser) refuseSetuid();
     directory("private", 0, 0o700);
     file("private/secret.conf", `port = ${secret}\n`, 0, 0o644);
     directory("home", owner);
@@ -71,7 +95,10 @@ describe("root and another user's files", { skip }, () => {
     const standIn = `#!/bin/sh\necho "$(id -ru) \${0##*/} $1" >>${path("calls")}\n[ "$1" != --describe-config ] || echo port\n`;
     for (const name of ["postgres", "pg_controldata", "pg_replica_supervise"]) file(`bin/${name}`, standIn, 0, 0o755);
   });
-  afterEach(() => rmSync(base, { recursive: true }));
+  afterEach(() => {
+    mock.restoreAll();
+    rmSync(base, { recursive: true });
+  });
 
   test("a path's owner is whoever can choose where it leads", () => {
     const uidOf = (name: string) => ownerOf(path(name))?.uid ?? 0;
@@ -122,6 +149,14 @@ describe("root and another user's files", { skip }, () => {
     const text = report("home/replaced");
     assert.match(text, /not readable: .*permission denied/);
     assert.doesNotMatch(text, new RegExp(secret));
+  });
+
+  test("a report lists no directory that only root can read", () => {
+    for (const name of ["conf.d", "pg_replica"]) link(`home/data/${name}`, "private");
+    const text = report("home/data");
+    assert.match(text, /port = '?5544/);
+    assert.match(text, /not readable: .*permission denied.*conf\.d/);
+    assert.doesNotMatch(text, /secret\.conf/);
   });
 
   test("a report follows root's link to the data directory", () => {
@@ -211,4 +246,4 @@ describe("root and another user's files", { skip }, () => {
     assert.equal(run("demo", "--directory", "bin").status, 2);
     assert.equal(statSync(path("bin")).uid, 0);
   });
-});
+}
