@@ -90,7 +90,7 @@ export function bootableImage(release: Release): Promise<Image> {
 
 /** A bootable installation with PostgreSQL and pgBackRest, on which the package is installed quickly. */
 export function databaseImage(release: Release): Promise<Image> {
-  return bootableWith(release, "database", `postgresql-${release.major} pgbackrest openssl`);
+  return bootableWith(release, "database", `postgresql-${release.major} pgbackrest openssl iproute2`);
 }
 
 /** The same for the package of an application's host. */

@@ -144,7 +144,9 @@ export function testUnderSystemd({ release, adopt, witness, publish }: Scenario)
     assert.equal(url, "postgresql://app@127.0.0.1:5000/shop?sslmode=require");
     assert.equal(await asApplication(networkOfApp, url, "SELECT inet_client_addr()"), "10.77.0.4");
     await waitForApplication(6432);
-    assert((await app.run("pg_replica proxy setup")).endsWith(url), "a repeated run prints the URL");
+    const verified = url.replace("require", "verify-full&sslrootcert=/var/lib/pg_replica-proxy.public/ca.crt");
+    const repeated = (await app.run("pg_replica proxy setup")).match(/postgresql:\S+/g) ?? [];
+    assert.deepEqual(repeated.map(decodeURIComponent), [url, verified]);
     // The controller makes its trial logins with pg_replica_libpq.
     assert.doesNotMatch(await a.run("pg_replica doctor"), /app:6432/);
   });
