@@ -13,11 +13,11 @@ import { parseEnvironment } from "../setup/layout.js";
 export const witnessVariablesFile = `${credentialsDirectory}/witness.env`;
 
 /** Call before `command` parses its arguments. */
-export function applyContainerDefaults(command: Command): void {
+export async function applyContainerDefaults(command: Command): Promise<void> {
   const witness = parseEnvironment(existsSync(witnessVariablesFile) ? readTextSync(witnessVariablesFile) : "");
   if (command.name() === "witness" && witness.PG_REPLICA_STATE_DIR) {
     // The file chooses this process's environment and directory.
-    becomeOwnerOf(witnessVariablesFile);
+    await becomeOwnerOf(witnessVariablesFile);
     Object.assign(process.env, witness);
   }
   command.hook("preAction", (_, leaf) => {

@@ -50,7 +50,9 @@ const lasting: ReadonlySet<string> = new Set(["loss", "release", "pools"]);
 export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
   const agent = await findAgent(flags).catch(async (error: unknown) => {
-    if (error instanceof CliError && error.code === "no-agent" && flags.socket === undefined)
+    // That check gives up root, which `setup` still needs.
+    const mayCheckHost = flags.socket === undefined && flags.isBeingBuilt === undefined;
+    if (error instanceof CliError && error.code === "no-agent" && mayCheckHost)
       if (await checkWithoutNode(format, flags.strict === true, terminal)) return null;
     throw error;
   });

@@ -19,9 +19,9 @@ let limitingAccount: Account | null = null;
 export const isRoot = (): boolean => process.geteuid?.() === 0;
 
 /** Gives up root permanently. The command may have to start again, so it must have done nothing that it cannot repeat. */
-export function become(account: Account): void {
+export async function become(account: Account): Promise<void> {
   if (!isRoot()) return;
-  if (!canSetUser()) restartAs(account);
+  if (!canSetUser()) await restartAs(account);
   process.setgroups?.(groupsOf(account));
   process.setgid?.(account.gid);
   process.setuid?.(account.uid);
@@ -34,15 +34,15 @@ export function prefixToBecome(account: () => Account): string[] {
 }
 
 /** Gives up root permanently, unless the whole path is root's. */
-export function becomeOwnerOf(path: string): void {
+export async function becomeOwnerOf(path: string): Promise<void> {
   const owner = isRoot() ? ownerOf(path) : null;
-  if (owner !== null) become(owner);
+  if (owner !== null) await become(owner);
 }
 
 /**
  * Runs `work` with the rights of the path's owner. These apply to the whole process, so nothing else may be under way. `work`
- * must start no program, which could become root again; see `spawnOptionsFor`. It must only read, and only through
- * `followSafely` or storage/limited-read.ts, because nothing else is limited where Node.js cannot change its user.
+ * must start no program, which could become root again; see `spawnOptionsFor`. It must only read, and may return only
+ * what it has read through `followSafely` or storage/limited-read.ts. Nothing else is limited where Node.js cannot change its user.
  */
 export async function asOwnerOf<T>(path: string, work: () => Promise<T> | T): Promise<T> {
   const restore = borrowRights(path);

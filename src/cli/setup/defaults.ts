@@ -16,23 +16,23 @@ const creatingCommands = ["setup", "init", "join", "demo", "container-node"];
 const serverUserCommands = ["prepare", "supervise", "force-quorum", "confirm-move"];
 
 /** Call before `command` parses its arguments, `args`. */
-export function applyMachineDefaults(command: Command, args: readonly string[]): void {
+export async function applyMachineDefaults(command: Command, args: readonly string[]): Promise<void> {
   if (creatingCommands.includes(command.name())) return;
   const node = parseEnvironment(readFileIfThere(nodeEnvironmentFile) ?? "");
   const witness = node.PGDATA ? {} : parseEnvironment(readFileIfThere(witnessEnvironmentFile) ?? "");
   if (command.name() === "witness") {
     if (args.length > 0 || process.env.PG_REPLICA_STATE_DIR || !witness.PG_REPLICA_STATE_DIR) return;
     Object.assign(process.env, { ...witness, ...process.env });
-    becomeServerUser();
+    await becomeServerUser();
     return;
   }
   for (const leaf of [command, ...command.commands]) {
     if (accepts(leaf, "pgdata") && !isDeliberate(process.env.PGDATA)) leaf.setOptionValue("pgdata", node.PGDATA);
   }
-  command.hook("preAction", (_, leaf) => {
+  command.hook("preAction", async (_, leaf) => {
     const { host, pgdata } = leaf.opts<{ host?: string; pgdata?: string }>();
     if (host !== undefined) useCredentials(leaf);
-    else if (pgdata && resolve(pgdata) === node.PGDATA) useNode(leaf, node);
+    else if (pgdata && resolve(pgdata) === node.PGDATA) await useNode(leaf, node);
     else if (!pgdata && witness.PG_REPLICA_STATE_DIR) {
       fill(leaf, { socket: localSocketPath(witness.PG_REPLICA_STATE_DIR, Number(witness.PG_REPLICA_RAFT_PORT)) });
     }
@@ -45,10 +45,10 @@ function isDeliberate(pgdata: string | undefined): boolean {
   return !/^\/var\/lib\/pgsql\/(\d+\/)?data\/?$/.test(pgdata) || existsSync(join(pgdata, "pg_replica.conf"));
 }
 
-function useNode(command: Command, { PGBIN, CONFIG_OPTION }: Readonly<Record<string, string>>): void {
+async function useNode(command: Command, { PGBIN, CONFIG_OPTION }: Readonly<Record<string, string>>): Promise<void> {
   fill(command, { bindir: PGBIN, configFile: activeConfigFile(CONFIG_OPTION?.replace(/^--config-file=/, "")) });
   if (command.name() === "report") command.setOptionValue("log", [...command.getOptionValue("log"), logFile]);
-  if (serverUserCommands.includes(command.name())) becomeServerUser();
+  if (serverUserCommands.includes(command.name())) await becomeServerUser();
 }
 
 /** Any credential option means that the caller may be addressing another cluster. */

@@ -115,7 +115,7 @@ export async function serveStep<T>(
   terminal: Terminal,
   perform: (step: T, terminal: Terminal) => Promise<unknown>,
 ): Promise<void> {
-  becomeServerUser();
+  await becomeServerUser();
   const input = createInterface({ input: process.stdin });
   const [line] = await once(input, "line");
   // An orphaned initdb or pg_basebackup would interfere with the next attempt.

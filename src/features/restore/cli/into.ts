@@ -10,6 +10,7 @@ import { type Format, formatted, parseFormat } from "../../../cli/output/formats
 import { ProgressBar } from "../../../cli/output/progress.js";
 import { shellCommand } from "../../../cli/output/shell.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
+import { readAsRoot } from "../../../cli/privileges/without-setuid.js";
 import { becomeServerUser, serverAccount } from "../../../cli/setup/host.js";
 import { findDataDirectory } from "../../../cli/setup/local-node.js";
 import { createServerDirectory } from "../../../cli/setup/server-directory.js";
@@ -49,10 +50,12 @@ export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Prom
   const format = parseFormat(flags.format ?? "pretty");
   const isDryRun = flags.dryRun === true;
   if (isDryRun && format !== "pretty") throw new CliError("bad-usage", "--format cannot be combined with --dry-run");
-  const settings = await readSettings(flags);
   const home = resolve(flags.into);
-  // In a directory such as /var/tmp, another user could have prepared an unfinished copy, with links.
-  const mayResume = existsSync(home) && statSync(home).uid === (process.geteuid?.() || serverAccount().uid);
+  const { settings, mayResume } = await readAsRoot(async () => ({
+    settings: await readSettings(flags),
+    // In a directory such as /var/tmp, another user could have prepared an unfinished copy, with links.
+    mayResume: existsSync(home) && statSync(home).uid === (process.geteuid?.() || serverAccount().uid),
+  }));
   requireUsable(home, mayResume);
   const pgdata = settings === null ? await findDataDirectory(flags) : null;
   const bindir = pgdata === null ? findBindir(flags.bindir) : findNodeBindir(pgdata, flags.bindir);
@@ -62,7 +65,7 @@ export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Prom
     throw new CliError("no-repository", "could not find a backup repository", hint);
   }
   if (process.geteuid?.() === 0 && !isDryRun) createServerDirectory(home, 0o700, serverAccount());
-  becomeServerUser();
+  await becomeServerUser();
   // The directory's former owner can no longer add to it.
   if (!isDryRun) requireUsable(home, mayResume);
   useLibpqOf(bindir);

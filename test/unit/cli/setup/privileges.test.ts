@@ -1,9 +1,11 @@
 // Root runs the built program on a data directory whose owner has made its files lead to one that only root can read.
 // PostgreSQL's programs are stand-ins, which record the user that they run as.
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
 import {
   chmodSync,
+  closeSync,
   cpSync,
   existsSync,
   lchownSync,
@@ -21,9 +23,11 @@ import { join, resolve } from "node:path";
 import { afterEach, beforeEach, describe, mock, test } from "node:test";
 import { findAccount, ownerOf } from "../../../../src/cli/privileges/accounts.js";
 import { followSafely } from "../../../../src/cli/privileges/root.js";
+import { requireAccess } from "../../../../src/cli/privileges/without-setuid.js";
 import { readLocalNode } from "../../../../src/cli/setup/local-node.js";
 import { clearPendingChanges } from "../../../../src/features/proxy/cli/directory/pending-changes.js";
 import { setRootOpener } from "../../../../src/storage/limited-read.js";
+import { waitFor } from "../../../harness/wait.js";
 
 const skip = process.getuid?.() !== 0 && "NOT TESTED: this test must run as root";
 const [owner, other] = [4242, 4343];
@@ -93,7 +97,7 @@ function testPrivileges(canSetUser: boolean): void {
     chmodSync(path("calls"), 0o666);
     directory("bin");
     const standIn = `#!/bin/sh\necho "$(id -ru) \${0##*/} $1" >>${path("calls")}\n[ "$1" != --describe-config ] || echo port\n`;
-    for (const name of ["postgres", "pg_controldata", "pg_replica_supervise"]) file(`bin/${name}`, standIn, 0, 0o755);
+    for (const name of ["postgres", "pg_controldata"]) file(`bin/${name}`, standIn, 0, 0o755);
   });
   afterEach(() => {
     mock.restoreAll();
@@ -204,10 +208,51 @@ function testPrivileges(canSetUser: boolean): void {
     });
   }
 
-  test("supervise starts its loop as the data directory's owner", () => {
+  test("supervise runs its loop as the data directory's owner, passes signals on, and waits for its end", async (t) => {
+    const loop = `#!/bin/sh
+      note() { echo "$(id -ru) $1" >>${path("calls")}; }
+      trap 'note HUP' HUP; trap 'note INT; exit 7' INT; note started
+      while [ -d ${base} ]; do sleep 0.1; done`;
+    file("bin/pg_replica_supervise", loop, 0, 0o755);
     // Without PG_VERSION, it does not look for the installed programs of that version.
-    const { text } = run("supervise", "-D", "home/data", "--bindir", "bin");
-    assert.match(readFileSync(path("calls"), "utf8"), new RegExp(`^${owner} pg_replica_supervise`, "m"), text);
+    const args = [...program, "supervise", "-D", "home/data", "--bindir", "bin"];
+    const child = spawn(process.execPath, args, { cwd: base, env: { PATH: process.env.PATH }, stdio: "inherit" });
+    t.after(() => child.kill("SIGKILL"));
+    const exited = once(child, "exit");
+    const noted = (word: string) =>
+      waitFor(word, async () => readFileSync(path("calls"), "utf8").includes(`${owner} ${word}\n`));
+    await noted("started");
+    child.kill("SIGHUP");
+    await noted("HUP");
+    child.kill("SIGINT");
+    assert.deepEqual(await exited, [7, null]);
+  });
+
+  test("backup list reads a passphrase from a pipe or from root's file, before it becomes postgres", () => {
+    directory("repository");
+    file("private/passphrase", "secret\n");
+    file("bin/pgbackrest", `#!/bin/sh\nid -un >>${path("calls")}; exit 1\n`, 0, 0o755);
+    for (const source of ["/dev/stdin", "private/passphrase"]) {
+      writeFileSync(path("calls"), "");
+      const args = [...program, "backup", "list", "--repo", path("repository"), "--passphrase-file", source];
+      const { stderr } = spawnSync("sh", ["-c", 'echo secret | "$@"', "sh", process.execPath, ...args], {
+        cwd: base,
+        env: { PATH: `${path("bin")}:${process.env.PATH}` },
+        encoding: "utf8",
+      });
+      assert.match(readFileSync(path("calls"), "utf8"), /^postgres$/m, stderr);
+    }
+  });
+
+  test("a link that is replaced during the check of the owner's access does not pass it", () => {
+    const account = { uid: owner, gid: owner, name: String(owner), home: "/" };
+    const fd = openSync(path("private/secret.conf"), "r");
+    for (const target of ["/proc/self/fd/3", path("home/data/postgresql.conf")]) {
+      rmSync(path("home/link"), { force: true });
+      symlinkSync(target, path("home/link"));
+      assert.throws(() => requireAccess(account, path("home/link"), fd, "read"), { code: "EACCES" });
+    }
+    closeSync(fd);
   });
 
   test("a container's witness takes its variables only after it has become the owner of their file", () => {
@@ -216,7 +261,7 @@ function testPrivileges(canSetUser: boolean): void {
     file("lib/pg_replica/witness.env", "PG_REPLICA_STATE_DIR=/state\n", owner);
     const script = `import { Command } from "commander";
       import { applyContainerDefaults } from "${import.meta.resolve("../../../../src/cli/container/defaults.js")}";
-      applyContainerDefaults(new Command("witness"));
+      await applyContainerDefaults(new Command("witness"));
       console.log("%s %s", process.getuid(), process.env.PG_REPLICA_STATE_DIR);`;
     const inContainer = 'mount --bind "$0" /var/lib && exec "$1" --input-type=module -e "$2"';
     const args = ["--mount", "sh", "-c", inContainer, path("lib"), process.execPath, script];

@@ -33,7 +33,7 @@ export async function checkProxyHost(directory: string, becomeOwner = becomeServ
   const settings = readProxySettings(directory);
   const controller = settings?.hasToken ? readControllerSettings(directory) : null;
   if (settings === null || controller === null) return [];
-  becomeOwner();
+  await becomeOwner();
   const subject = poolerName(controller.port);
   const findings = (await findProblems(directory, settings, controller)).map(({ level, problem, fix }) => ({
     check: "pooler",
