@@ -71,7 +71,7 @@ export const newNetwork: Scenario = {
     await waitForDiagnosis(first, /no longer has/);
     // Only the operator knows where the other machines are.
     const values = Object.fromEntries(nodes.map(({ name, address }) => [`${name}=ADDRESS`, `${name}=${address}`]));
-    return followAdvice(cluster, { values });
+    return followAdvice(cluster, { values: { ...values, HOST: first.address }, chooses: /--node-address/ });
   },
 };
 
