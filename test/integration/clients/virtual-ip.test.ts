@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { useLabCluster } from "../../harness/scenario.js";
+import { useLabCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { isolation } from "../../lab/cuts.js";
 import { inLab } from "../../lab/in-lab.js";
@@ -99,6 +99,10 @@ function declare(): void {
     assert.equal(switched.code, 0, switched.err);
     await cluster.waitForHealthy();
     await expectHolder(cluster, next);
+    // A late call adds an address that the new agent has not seen. Its reaction to another one shows that it has looked.
+    const newLog = await watchLog(cluster, primary);
+    assert.equal(on(primary, "ip", "address", "add", "10.77.0.101/24", "dev", "eth0").stderr, "");
+    await waitFor("the agent to read the addresses", async () => (await newLog()).includes("has gained 10.77.0.101"));
     // A slow call of the former agent ends like this.
     assert.equal(on(primary, "/usr/local/sbin/vip", `${address}/24`, "eth0", "primary").status, 0);
     await waitFor("the address to be removed", () => holders(cluster) === next, 60_000, 200);
