@@ -13,7 +13,13 @@ const { underLoad } = useCluster({ settings: { "pg_replica.lease_wait": "4s" } }
 async function expectNoMajorityReported(cluster: DemoCluster, node: string): Promise<void> {
   await waitFor(
     `${node} to notice that it is alone`,
-    async () => !(await cluster.node(node).view()).quorum || "it still counts on a majority",
+    async () => {
+      const { quorum, members } = await cluster.node(node).view();
+      if (quorum) return "it still counts on a majority";
+      // The two hosts do not die at the same instant, so the node can miss its leader before it misses the other member.
+      const heard = members.find(({ name, state }) => name !== node && state !== "unreachable");
+      return heard === undefined || `it has recently heard from ${heard.name}`;
+    },
     10 * failoverTimeoutMs,
   );
   const pretty = await pgReplica(cluster, node, "list");
