@@ -17,7 +17,10 @@ async function expectNoMajorityReported(cluster: DemoCluster, node: string): Pro
       const { quorum, members } = await cluster.node(node).view();
       if (quorum) return "it still counts on a majority";
       // The two hosts do not die at the same instant, so the node can miss its leader before it misses the other member.
-      const heard = members.find(({ name, state }) => name !== node && state !== "unreachable");
+      // A member counts as missing after a third of a lease.
+      const heard = members.find(
+        ({ name, lastSeenMs }) => name !== node && lastSeenMs !== null && lastSeenMs <= failoverTimeoutMs / 3,
+      );
       return heard === undefined || `it has recently heard from ${heard.name}`;
     },
     10 * failoverTimeoutMs,
