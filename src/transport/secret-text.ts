@@ -1,4 +1,5 @@
 /** Parses files that hold a cluster secret or an HTTP token. Error messages and warnings never quote their contents. */
+import { legacyHookDecode as decode } from "@exodus/bytes/encoding-lite.js";
 
 const minSecretBytes = 16;
 /** A rotation needs two secrets. Many more suggest that the setting names the wrong file. */
@@ -46,9 +47,9 @@ export function parseSecretFile(content: Buffer, file: string): ClusterSecrets {
   }
   // Release 0.1.0 reads every file as UTF-8 and uses every nonblank line.
   const legacy = nonblankLines(content.toString()).map(({ text }) => Buffer.from(text));
-  if (utf16ByteOrder(content) !== null && legacy.length === 1) {
+  if (legacy.length === 1 && (content.includes(0) || decode(content).trim() !== String(legacy[0]))) {
     // Decoding this file would change the secret of a working cluster.
-    const warning = `${file} is a single line of UTF-16 and is used without conversion; every node needs an identical copy`;
+    const warning = `${file} is a single line that is not UTF-8 text, and is used without conversion; every node needs an identical copy`;
     return { secrets: legacy, legacySecrets: [], warnings: [warning] };
   }
   const secrets = lines.map((line) => Buffer.from(secretOf(line)));
@@ -93,7 +94,7 @@ export function parseTokenFile(content: Buffer, file: string): string {
  * with no other secret, a single word that begins with "#" is not a comment.
  */
 export function significantLines(content: Buffer): Line[] {
-  const lines = nonblankLines(decodeText(content));
+  const lines = nonblankLines(decode(content));
   const plain = lines.filter(({ text }) => !comment.test(text));
   return plain.length > 0 ? plain : lines.filter(({ text }) => /^#\S+$/.test(text) && /[\p{L}\p{N}]/u.test(text));
 }
@@ -102,20 +103,6 @@ export function significantLines(content: Buffer): Line[] {
 export function secretsStillIn(content: Buffer, secrets: readonly Uint8Array[]): Uint8Array[] {
   const lines = significantLines(content).map((line) => Buffer.from(secretOf(line)));
   return secrets.filter((secret) => lines.some((line) => line.equals(secret)));
-}
-
-/** Detects UTF-16 by its byte order mark, or by the zero bytes of leading ASCII characters. */
-export function utf16ByteOrder(content: Buffer): "little" | "big" | null {
-  if (content.length % 2 !== 0) return null;
-  const start = content.toString("hex", 0, 8);
-  if (/^(?:fffe|(?:..00){4})/.test(start)) return "little";
-  return /^(?:feff|(?:00..){4})/.test(start) ? "big" : null;
-}
-
-function decodeText(content: Buffer): string {
-  const order = utf16ByteOrder(content);
-  if (order === null) return content.toString();
-  return (order === "big" ? Buffer.from(content).swap16() : content).toString("utf16le");
 }
 
 /** `trim` also removes carriage returns and byte order marks. */
@@ -127,6 +114,14 @@ function nonblankLines(text: string): Line[] {
 }
 
 function secretLines(content: Buffer, file: string): [Line, ...Line[]] {
+  // A secret may be binary. But in text with zero bytes between its characters, a comment would pass for a secret.
+  if (decode(content).includes("\0\n\0")) {
+    throw new SecretTextError(
+      "weak-secret",
+      `${file} has zero bytes at its line ends, as UTF-16 without a byte order mark does`,
+      "Convert it to UTF-8, for example with iconv.",
+    );
+  }
   const [first, ...rest] = significantLines(content);
   if (first === undefined) {
     throw new SecretTextError(

@@ -1,10 +1,11 @@
 /** Credentials of the command-line tool. They are read from files, never from arguments. */
 
 import { stat } from "node:fs/promises";
+import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
 import { describeError } from "../../control/errors.js";
 import { isMissing } from "../../storage/durable-file.js";
 import { readBytes } from "../../storage/limited-read.js";
-import { parseSecretFile, SecretTextError, significantLines, utf16ByteOrder } from "../../transport/secret-text.js";
+import { parseSecretFile, SecretTextError, significantLines } from "../../transport/secret-text.js";
 import { CliError, exitCodes } from "../errors.js";
 
 export interface CredentialFlags {
@@ -54,8 +55,8 @@ export async function checkPasswordFile(file: string | undefined): Promise<void>
 }
 
 function passwordFileProblem(content: Buffer): string | null {
-  if (utf16ByteOrder(content) !== null || content.includes(0)) return "the file is UTF-16 or binary";
-  if (content.toString().startsWith("\uFEFF")) return "the file begins with a byte order mark";
+  if (content.includes(0)) return "the file is UTF-16 or binary";
+  if (getBOMEncoding(content) !== null) return "the file begins with a byte order mark";
   return significantLines(content)[0]?.number === 1 ? null : "the first line is blank or a comment";
 }
 

@@ -2,11 +2,10 @@
 import { isMap, isNode, isScalar, isSeq, LineCounter, parseDocument as parseYaml, stringify, visit } from "yaml";
 import { ConfigError, isErrorAt, type Path, parseDocument, tooLarge } from "../../control/config/input.js";
 import { type ConfigDocument, maxDocumentBytes } from "../../control/state/config.js";
-import { decodeText } from "../../control/values/text.js";
+import { decodeText, withUnixLineEnds } from "../../control/values/text.js";
 import { errorCode } from "../../storage/errors.js";
 import { FileTooLargeError, readBytes, readStream } from "../../storage/limited-read.js";
 import { CliError, describeError } from "../errors.js";
-import { findPastingError, withUnixLineEnds } from "./pasted-yaml.js";
 
 export interface ConfigFile {
   readonly document: ConfigDocument;
@@ -51,8 +50,6 @@ export function parseConfigFile(original: string, name: string): ConfigFile {
   const at = (offset: number) => `${name} line ${lineCounter.linePos(offset).line}`;
   // The library's own excerpts could show a secret.
   const yaml = parseYaml(text, { lineCounter, prettyErrors: false, merge: true });
-  const pasted = findPastingError(text, yaml);
-  if (pasted !== null) throw invalid(`${name} line ${pasted.line}: invalid YAML: ${pasted.cause}`, pasted.hint);
   const [problem] = [...yaml.errors, ...yaml.warnings];
   if (problem !== undefined) {
     const cause = problem.code === "MULTIPLE_DOCS" ? "expected a single document" : problem.message.split(": ")[0];

@@ -1,8 +1,7 @@
 /** Parses a Patroni configuration file, and tracks which of its keys the conversion has used. */
 import { LineCounter, parseDocument, visit } from "yaml";
 import { isMapping } from "../../control/config/input.js";
-import { decodeText } from "../../control/values/text.js";
-import { findPastingError, withUnixLineEnds } from "../config/pasted-yaml.js";
+import { decodeText, withUnixLineEnds } from "../../control/values/text.js";
 import { CliError } from "../errors.js";
 
 /** A value in a file. Scalars are strings, and Booleans are "on" and "off". */
@@ -72,12 +71,9 @@ export function parseSource(file: string, bytes: Uint8Array): Entry {
     new CliError("bad-config", `could not import "${file}": ${cause}`, hint);
   const text = decodeText(bytes);
   if (text === null) throw invalid("the file is not valid UTF-8", "Convert it, for example with iconv.");
-  const yaml = withUnixLineEnds(text);
   const lineCounter = new LineCounter();
   const options = { version: "1.1", uniqueKeys: false, prettyErrors: false, logLevel: "error", lineCounter } as const;
-  const document = parseDocument(yaml, options);
-  const pasted = findPastingError(yaml, document);
-  if (pasted !== null) throw invalid(`${pasted.cause} at line ${pasted.line}`, pasted.hint);
+  const document = parseDocument(withUnixLineEnds(text), options);
   const [error] = document.errors;
   if (error !== undefined) {
     // The parser's own message can quote the file, which contains passwords.

@@ -1,11 +1,11 @@
 /** Reads and checks the join token and the certificates that the operator gives to `setup`. */
+
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { decodeText } from "../../control/values/text.js";
-import { isMissing } from "../../storage/durable-file.js";
-import { readBytes, readStream } from "../../storage/limited-read.js";
+import { readStream } from "../../storage/limited-read.js";
 import { parseJoinToken, type TokenContents } from "../../transport/join-token.js";
 import { coversHost, findIssuer, parseCertificates } from "../../transport/pki.js";
-import { CliError, describeError } from "../errors.js";
+import { readTextOption } from "../client/text-option.js";
+import { CliError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
 import type { SetupFlags } from "./flags.js";
 import type { CredentialsPlan } from "./layout.js";
@@ -22,7 +22,7 @@ export async function readToken(
     given = await (terminal.interactive
       ? terminal.ask("Join token: ")
       : readStream(process.stdin, "standard input").then(String));
-  else if (joinFile !== undefined) given = await readInput(joinFile, "--join-file");
+  else if (joinFile !== undefined) given = await readTextOption(joinFile, "--join-file");
   if (given === undefined) return null;
   const token = parseJoinToken(given);
   if (token !== null) return token;
@@ -83,7 +83,7 @@ function requireNodeCertificate(certificate: X509Certificate, key: string, { nod
 /** Returns only the wanted kind of PEM block. The CA file is public, so a key in the same file must not come along. */
 async function readPem(file: string | undefined, option: string, kind: "certificate" | "unencrypted private key") {
   if (file === undefined) return null;
-  const pem = await readInput(file, option);
+  const pem = await readTextOption(file, option);
   try {
     if (kind !== "certificate") return createPrivateKey(pem).export({ type: "pkcs8", format: "pem" }).toString();
     const certificates = parseCertificates(pem);
@@ -92,14 +92,4 @@ async function readPem(file: string | undefined, option: string, kind: "certific
     // OpenSSL's message names only the decoder that failed.
   }
   throw new CliError("bad-certificate", `file "${file}" (${option}) contains no ${kind} in PEM format`);
-}
-
-function readInput(file: string, option: string): Promise<string> {
-  return readBytes(file).then(
-    (bytes) => decodeText(bytes) ?? "",
-    (error: unknown) => {
-      const cause = isMissing(error) ? "it does not exist" : describeError(error);
-      throw new CliError("unreadable", `could not read file "${file}" (${option}): ${cause}`);
-    },
-  );
 }

@@ -1,13 +1,15 @@
 /** Decodes documents that people write. */
 
-/** Decodes UTF-8, or UTF-16 with a byte order mark as Windows PowerShell writes it. Returns null for anything else. */
+/** Decodes UTF-8 and drops a byte order mark. Returns null for other encodings, and for zero bytes, which no text has. */
 export function decodeText(bytes: Uint8Array): string | null {
-  const mark = ((bytes[0] ?? 0) << 8) | (bytes[1] ?? 0);
-  const encoding = mark === 0xfffe ? "utf-16le" : mark === 0xfeff ? "utf-16be" : "utf-8";
   try {
-    const text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
-    return text.includes("\0") ? null : text;
+    return bytes.includes(0) ? null : new TextDecoder("utf-8", { fatal: true }).decode(bytes);
   } catch {
     return null;
   }
+}
+
+/** Converts line ends of CR LF and of CR alone. YAML allows both, but its parser would continue a comment past a CR. */
+export function withUnixLineEnds(text: string): string {
+  return text.replace(/\r\n?/g, "\n");
 }

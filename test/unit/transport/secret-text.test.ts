@@ -14,7 +14,8 @@ test("comments, blank lines, line endings and encodings do not change a secret o
     `#\n  # Ansible managed\n####################\n\n ${key} \n#fedcba9876543210fedc\n`,
     `; managed by Puppet\n// managed by Puppet\n-- managed by Puppet\n${key}`,
     `-----BEGIN PRIVATE KEY-----\n${key}\n-----END PRIVATE KEY-----\n`,
-    ...[windows, `\uFEFF${windows}`].flatMap((text) => [text, utf16(text), utf16(text).swap16()]),
+    windows,
+    ...[`\uFEFF${windows}`, `\uFEFF${key}\r\n\r\n`].flatMap((text) => [text, utf16(text), utf16(text).swap16()]),
   ]) {
     assert.deepEqual(secrets(content), [key]);
     assert.deepEqual(parse(content).warnings, []);
@@ -26,6 +27,27 @@ test("a file without a secret is rejected", () => {
   for (const content of ["", "\n", "# Ansible managed\n", "#".repeat(40), utf16("\uFEFF# Ansible managed")]) {
     assert.throws(() => parse(content), /FILE holds no secret/);
   }
+});
+
+test("several lines of UTF-16 without a byte order mark are rejected, and not taken for binary secrets", () => {
+  const lines = () => utf16(`# Ansible managed\n${key}`);
+  for (const content of [lines(), lines().swap16(), utf16(`${key}\r\n`)]) {
+    assert.throws(() => parse(content), /FILE has zero bytes .* UTF-16/);
+    assert.throws(() => parseTokenFile(content, "FILE"), /FILE has zero bytes .* UTF-16/);
+  }
+});
+
+test("a single line of UTF-16 keeps its unconverted value, with a warning", () => {
+  for (const content of [utf16(key), utf16(`\uFEFF${key}`), utf16(`${key}\n`).swap16()]) {
+    assert.deepEqual(secrets(content), [content.toString().trim()]);
+    assert.match(parse(content).warnings.join(), /FILE .* without conversion/);
+  }
+});
+
+test("a binary file that contains a line end holds two secrets", () => {
+  const halves = ["c3289f00e1ff7b0d41fe8012aa90bb17c4", "9f00e1c328ff7b41fe8012aa90bb17c441"];
+  const expected = halves.map((hex) => Buffer.from(hex, "hex").toString());
+  assert.deepEqual(secrets(Buffer.from(halves.join("0a"), "hex")), expected);
 });
 
 test("errors count comments and blank lines in the line number", () => {

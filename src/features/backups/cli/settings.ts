@@ -1,7 +1,6 @@
 /** Turns the options that name a repository into pgBackRest's. */
-import { CliError, describeError } from "../../../cli/errors.js";
-import { decodeText } from "../../../control/values/text.js";
-import { readBytes } from "../../../storage/limited-read.js";
+import { readTextOption } from "../../../cli/client/text-option.js";
+import { CliError } from "../../../cli/errors.js";
 import { isSecretOption, type RepositorySettings, requireValidSettings } from "../state/repository.js";
 import { locate, type Options, requireCredentials, type ServiceFlags } from "./stores.js";
 
@@ -27,12 +26,14 @@ export async function readSettings(flags: RepositoryFlags): Promise<RepositorySe
   const secret = Object.keys(given).find(isSecretOption);
   if (secret !== undefined)
     throw new CliError("bad-usage", `option "${secret}" would be visible on the command line`, secretsHint);
-  const lines = optionsFile === undefined ? [] : (await readFile(optionsFile, "--options-file")).split(/\r\n?|\n/);
+  const lines =
+    optionsFile === undefined ? [] : (await readTextOption(optionsFile, "--options-file")).split(/\r\n?|\n/);
   if (lines.some((line) => /^\s*(export\s+)?(aws_)?(secret.)?access.key/i.test(line))) {
     const hint = "Write the access key as repo1-s3-key=..., and the secret key as repo1-s3-key-secret=...";
     throw new CliError("bad-usage", `file "${optionsFile}" has AWS credentials instead of pgBackRest options`, hint);
   }
-  const passphrase = passphraseFile === undefined ? null : (await readFile(passphraseFile, "--passphrase-file")).trim();
+  const passphrase =
+    passphraseFile === undefined ? null : (await readTextOption(passphraseFile, "--passphrase-file")).trim();
   const { location, place, defaults } = locate(repo, flags);
   const fromFlags: Options = { ...place, ...defaults, ...(passphrase !== null && { "repo1-cipher-pass": passphrase }) };
   const options = {
@@ -81,14 +82,4 @@ function parseOptions(lines: readonly string[], placeOf: (index: number) => stri
     options.set(name, value);
   }
   return Object.fromEntries(options);
-}
-
-async function readFile(path: string, option: string): Promise<string> {
-  try {
-    const text = decodeText(await readBytes(path));
-    if (text !== null) return text;
-    throw new Error("it is not text");
-  } catch (error) {
-    throw new CliError("unreadable", `could not read file "${path}" (${option}): ${describeError(error)}`);
-  }
 }

@@ -149,7 +149,7 @@ test("a node's addresses and paths become options for init and join", () => {
 test("line endings, byte order marks, repeated keys and merge keys do not change the result", () => {
   const variants = [
     `\uFEFF---${dynamic.replaceAll("\n", "\r\n")}`,
-    Buffer.from(`\uFEFF${dynamic}`, "utf16le"),
+    `# saved with CR alone${dynamic}`.replaceAll("\n", "\r"),
     `ttl: 99${dynamic}`,
     dynamic.replace("ttl: 30", "<<: {ttl: '30'}"),
   ];
@@ -160,8 +160,10 @@ test("unusable input is rejected with its cause", () => {
   assert.throws(() => convert("ttl: 1\npostgresql:\n\tx: 1"), /tab .* line 3/);
   assert.throws(() => convert("ttl: 1\nlisten: *:5432"), /alias/);
   assert.throws(() => convert(Buffer.from("scope: b\xfcro", "latin1")), /not valid UTF-8/);
+  for (const text of [dynamic, `\uFEFF${dynamic}`])
+    assert.throws(() => convert(Buffer.from(text, "utf16le")), /not valid UTF-8/);
   for (const text of ["", "port = 5432", "- a"]) assert.throws(() => convert(text), /not a Patroni configuration/);
-  assert.throws(() => convert("ttl: 1\nslots:\n\u00a0\u00a0x: 1"), /non-breaking space .* line 3/);
+  assert.throws(() => convert("```yaml\nttl: 1\n```"), /invalid YAML at line 1/);
   assert.throws(() => convert(dynamic, dynamic), /both .* contain a dynamic configuration/);
   assert.throws(() => convert(local("a"), local("A")), /describe node "a"/);
   assert.throws(() => convert(local("a"), local("b", "scope: test")), /different clusters/);

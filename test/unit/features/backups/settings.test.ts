@@ -112,6 +112,11 @@ function withOptionsFile(text: string, flags: RepositoryFlags = {}) {
   });
 }
 
+test("an options file that is not UTF-8 is rejected with its name", async () => {
+  const utf16 = Buffer.from("repo1-cipher-pass = a", "utf16le").toString();
+  await assert.rejects(withOptionsFile(utf16), /options" \(--options-file\): it is not valid UTF-8/);
+});
+
 test("a passphrase in the options file turns encryption on", async () => {
   assert.deepEqual((await withOptionsFile("\ufeff[global]\r\nrepo1-cipher-pass = a#b=c \r\n"))?.options, {
     "repo1-path": "/b",
