@@ -14,7 +14,7 @@ const excluded = [
 ];
 
 /** The packages that the agent's sources may import. Each one stays in memory on every node. */
-const packages = new Set(["@exodus/bytes", "pg", "prom-client", "valibot"]);
+const packages = new Set(["@exodus/bytes", "ipaddr.js", "pg", "prom-client", "valibot"]);
 
 const problems = [];
 const { metafile } = await bundleAgent();

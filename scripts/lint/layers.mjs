@@ -7,7 +7,7 @@ import { corePage, coreProblems, parseCoreFiles } from "./core-files.mjs";
 import { importCycles, readTree } from "./imports.mjs";
 import { simulationProblems } from "./simulation-layers.mjs";
 
-/** folder -> folders of src/ that it may import from, and whether it may import packages or Node's own modules. */
+/** folder -> folders of src/ that it may import from, and whether it may import any package or Node's own modules. */
 const rules = {
   raft: { folders: [], outside: false },
   control: { folders: ["raft"], outside: false },
@@ -19,6 +19,9 @@ const rules = {
   agent: { folders: ["raft", "control", "storage", "transport", "postgres", "http"], outside: true },
   cli: { folders: ["raft", "control", "storage", "transport", "postgres", "http", "agent"], outside: true },
 };
+
+/** Packages that do no I/O and use neither clocks nor randomness. Every layer may import them. */
+const purePackages = new Set(["ipaddr.js", "valibot"]);
 
 /** A folder of a feature follows the rules of this folder of the core. */
 const featureParts = {
@@ -78,7 +81,8 @@ function bypasses(file, text) {
   const found = code.replace('load: once(async () => (await import("./running.js"))', "").match(ambientIo) ?? [];
   for (const [, clause, target] of code.matchAll(/^(?:import|export) (?!type )([^;"]*) from "([^"]+)"/gm)) {
     const path = relative(root, resolve(root, dirname(file), target)).replace(/\.js$/, ".ts");
-    if (target.startsWith(".") ? isAdapter(path) : target !== "valibot") found.push(target);
+    if (purePackages.has(target)) continue;
+    if (!target.startsWith(".") || isAdapter(path)) found.push(target);
     else if (!/^(agent|control|raft)\//.test(asCore(path))) {
       found.push(
         ...clause
@@ -109,7 +113,8 @@ for (const [file, { text, imports }] of tree) {
   }
   for (const { target, path } of imports) {
     if (path === null) {
-      if (!rule.outside) problems.push(`src/${file}: imports "${target}"; ${folder} imports nothing outside itself`);
+      if (!rule.outside && !purePackages.has(target))
+        problems.push(`src/${file}: imports "${target}"; ${folder} may import only packages that do no I/O`);
       continue;
     }
     const problem = featureProblem(file, path);

@@ -1,4 +1,5 @@
 /** IP addresses and networks as they appear in pg_hba.conf. */
+import ipaddr from "ipaddr.js";
 
 /** Access rules repeat their networks and masks, and each is compared with many others. */
 const parsed = new Map<string, string | null>();
@@ -17,7 +18,7 @@ export function networkBits(text: string): string | null {
 
 function parseNetwork(text: string): string | null {
   const [, address = "", length] = /^([\da-f:.]+)(?:%[^/]*)?(?:\/(\d{1,3}))?$/i.exec(text) ?? [];
-  const bits = address.includes(":") ? ipv6Bits(address) : ipv4Bits(address);
+  const bits = addressBits(address);
   if (bits === null || Number(length) > bits.length) return null;
   return `${bits.length}:${bits.slice(0, Number(length ?? bits.length))}`;
 }
@@ -51,18 +52,16 @@ export function networkMatches(network: string, address: string): boolean {
   return [...mask].every((bit, at) => bit === "0" || networkBits(address)?.[at] === base[at]);
 }
 
-function ipv4Bits(address: string): string | null {
-  const parts = address.split(".");
-  if (parts.length !== 4 || !parts.every((part) => /^(0|[1-9]\d*)$/.test(part) && Number(part) < 256)) return null;
-  return parts.map((part) => Number(part).toString(2).padStart(8, "0")).join("");
-}
-
-function ipv6Bits(address: string): string | null {
-  const groupBits = (group: string) =>
-    /^[\da-f]{1,4}$/i.test(group) ? Number.parseInt(group, 16).toString(2).padStart(16, "0") : ipv4Bits(group);
-  const halves = address.split("::").map((half) => (half === "" ? [] : half.split(":").map(groupBits)));
-  if (halves.length > 2 || halves.flat().includes(null)) return null;
-  const [head = "", tail] = halves.map((groups) => groups.join(""));
-  const bits = tail === undefined ? head : head.padEnd(128 - tail.length, "0") + tail;
-  return bits.length === 128 ? bits : null;
+/**
+ * The library would also take octal and abbreviated IPv4 addresses, such as 010.1, which programs read in different
+ * ways. It would also mistake ::10.0.0.1 for ::ffff:10.0.0.1, unless the first group is written.
+ */
+function addressBits(address: string): string | null {
+  const lastGroup = address.slice(address.lastIndexOf(":") + 1);
+  const isIpv4 = lastGroup === address || lastGroup.includes(".");
+  if (isIpv4 && !ipaddr.IPv4.isValidFourPartDecimal(lastGroup)) return null;
+  const written = address === `::${lastGroup}` ? `0${address}` : address;
+  if (!ipaddr.isValid(written)) return null;
+  const bytes = ipaddr.parse(written).toByteArray();
+  return bytes.map((byte) => byte.toString(2).padStart(8, "0")).join("");
 }
