@@ -1,10 +1,11 @@
 /** Sends a change to an agent while the cluster may be electing a leader. */
-import { setTimeout as sleep } from "node:timers/promises";
+
 import type { ArgsOf, CommandName } from "../../agent/api/table.js";
 import { describeError } from "../../control/errors.js";
 import { CliError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
 import type { AgentClient } from "./agent-client.js";
+import { retry } from "./retry.js";
 
 const retryMs = 100;
 
@@ -25,18 +26,18 @@ export async function propose<N extends CommandName>(
   { deadlineMs, terminal, isDone }: RetryOptions,
 ): Promise<unknown> {
   let isRepeated = false;
-  for (const untilMs = performance.now() + deadlineMs; ; await sleep(retryMs)) {
-    try {
-      return await agent.call(command, args);
-    } catch (error) {
-      const code = error instanceof CliError ? error.code : "";
-      const lost = lostCodes.has(code) || (isRepeated && code === "no-agent");
+  const isLost = (error: unknown) =>
+    error instanceof CliError && (lostCodes.has(error.code) || (isRepeated && error.code === "no-agent"));
+  const attempt = () =>
+    agent.call(command, args).catch(async (error: unknown) => {
       // If the agent is unreachable, the next attempt reports that.
-      if ((lost || isRepeated) && (await isDone().catch(() => false))) return "it is under way";
-      if (!lost || performance.now() >= untilMs) throw error;
-      if (!isRepeated)
-        terminal.note(`${describeError(error)}; trying again for up to ${Math.round(deadlineMs / 1000)} s`);
-      isRepeated = true;
-    }
-  }
+      if ((isLost(error) || isRepeated) && (await isDone().catch(() => false))) return "it is under way";
+      throw error;
+    });
+  const onRetry = (error: Error) => {
+    if (!isRepeated)
+      terminal.note(`${describeError(error)}; trying again for up to ${Math.round(deadlineMs / 1000)} s`);
+    isRepeated = true;
+  };
+  return retry<unknown>(attempt, { pauseMs: retryMs, deadlineMs, isTemporary: isLost, onRetry });
 }

@@ -1,9 +1,11 @@
 /** PG_REPLICA_RESTORE: creates the cluster from a backup repository, as `setup --restore` does. */
-import { setTimeout as sleep } from "node:timers/promises";
+
 import { Command } from "commander";
 import { healthyPrimary } from "../../control/view/progress.js";
 import { markDurably, removeFileDurably } from "../../storage/durable-file.js";
 import { findAgent, readView } from "../client/agent-client.js";
+import { retry } from "../client/retry.js";
+import { waitUntil } from "../client/wait-until.js";
 import { CliError, describeError } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import type { Terminal } from "../output/terminal.js";
@@ -66,13 +68,14 @@ function parseOptions(variable: string, words: readonly string[], command = new 
 /** The hidden command `container-restored`: gives the running cluster the old one's configuration and repository. */
 export async function runContainerRestored(pgdata: string, terminal: Terminal): Promise<void> {
   const hasPrimary = async () => healthyPrimary(await readView(await findAgent({ pgdata }))) !== undefined;
-  for (; ; await sleep(5000)) {
-    while (!(await hasPrimary().catch(() => false))) await sleep(250);
-    try {
-      await (await loadSetupRestore())?.applyRestoredConfig({ pgdata }, terminal);
-      return removeFileDurably(restoredMark(pgdata));
-    } catch (error) {
-      terminal.note(`warning: could not restore the cluster configuration: ${describeError(error)}; trying again`);
-    }
-  }
+  const apply = async () => {
+    await waitUntil(Number.POSITIVE_INFINITY, 250, hasPrimary);
+    await (await loadSetupRestore())?.applyRestoredConfig({ pgdata }, terminal);
+    removeFileDurably(restoredMark(pgdata));
+  };
+  await retry(apply, {
+    pauseMs: 5000,
+    onRetry: (error) =>
+      terminal.note(`warning: could not restore the cluster configuration: ${describeError(error)}; trying again`),
+  });
 }

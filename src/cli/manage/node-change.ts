@@ -10,6 +10,7 @@ import { withoutConnectionsText } from "../../control/view/progress.js";
 import { Deadline } from "../../postgres/deadline.js";
 import { type AgentClient, readInformedView } from "../client/agent-client.js";
 import { dryRun } from "../client/preflight.js";
+import { retry } from "../client/retry.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { waitForRestart } from "./restart.js";
@@ -76,17 +77,16 @@ const retryMs = 250;
 
 /** A node whose server cannot start has no agent during each attempt. @throws CliError */
 async function whenReachable<T>(node: string, terminal: Terminal, ask: () => Promise<T>): Promise<T> {
-  const deadline = new Deadline(agentGapMs);
-  for (let isFirst = true; ; isFirst = false) {
-    try {
-      return await ask();
-    } catch (error) {
-      if (!(error instanceof CliError) || !["unreachable", "starting"].includes(error.code)) throw error;
-      if (deadline.passed) throw new CliError(error.code, error.message, wayWithoutAgent(node), error.exitCode);
-    }
+  const isAbsent = (error: unknown): error is CliError =>
+    error instanceof CliError && ["unreachable", "starting"].includes(error.code);
+  const onRetry = (_: Error, isFirst: boolean) => {
     if (isFirst) terminal.note(`waiting for the agent of node "${node}"`);
-    await sleep(retryMs);
-  }
+  };
+  return retry(ask, { pauseMs: retryMs, deadlineMs: agentGapMs, isTemporary: isAbsent, onRetry }).catch(
+    (error: unknown) => {
+      throw isAbsent(error) ? new CliError(error.code, error.message, wayWithoutAgent(node), error.exitCode) : error;
+    },
+  );
 }
 
 function mayBeFailing({ state }: NodeView["self"]): boolean {

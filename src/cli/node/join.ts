@@ -3,7 +3,6 @@
 import { randomBytes } from "node:crypto";
 import { chmodSync, existsSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { bracketed, splitAddress } from "../../control/api/view.js";
 import { describeIncompleteSource } from "../../control/server/volumes/findings.js";
@@ -20,6 +19,7 @@ import { isHalfClone } from "../../postgres/prepare/journal.js";
 import { splitHostPort } from "../client/address.js";
 import { findAgent, type TargetOptions } from "../client/agent-client.js";
 import { isMissingFile, readCredentials } from "../client/credentials.js";
+import { retry } from "../client/retry.js";
 import { fetchConfig } from "../config/client.js";
 import { CliError, describeError, exitCodeOf, exitCodes } from "../errors.js";
 import { cliFeatures } from "../features.js";
@@ -87,27 +87,25 @@ class OwnAddressInUse extends CliError {}
 
 /** Retries temporary failures for `--wait` seconds, so that several nodes can be set up at the same time. */
 export async function runJoin(flags: JoinFlags, terminal: Terminal): Promise<void> {
-  const untilMs = performance.now() + (flags.wait ?? 0) * 1000;
   const logged = new Set<string>();
   // Every attempt would repeat the notes of the first.
   const note = (text: string) => {
     if (!logged.has(text)) terminal.note(text);
     logged.add(text);
   };
-  for (let message = ""; ; await sleep(retryMs)) {
-    try {
-      await joinOnce(flags, { ...terminal, note }, new ProgressBar(terminal));
-      return;
-    } catch (error) {
-      // The first node may be about to create the secret.
-      const isFinal =
-        exitCodeOf(error) === exitCodes.refused && !isMissingFile(error) && !(error instanceof OwnAddressInUse);
-      if (isFinal || performance.now() >= untilMs) throw error;
+  let lastReason = "";
+  await retry(() => joinOnce(flags, { ...terminal, note }, new ProgressBar(terminal)), {
+    pauseMs: retryMs,
+    deadlineMs: (flags.wait ?? 0) * 1000,
+    // The first node may be about to create the secret.
+    isTemporary: (error) =>
+      exitCodeOf(error) !== exitCodes.refused || isMissingFile(error) || error instanceof OwnAddressInUse,
+    onRetry: (error) => {
       const why = describeError(error);
-      if (why !== message) terminal.note(`${why}; trying again`);
-      message = why;
-    }
-  }
+      if (why !== lastReason) terminal.note(`${why}; trying again`);
+      lastReason = why;
+    },
+  });
 }
 
 /** Everything is checked before anything is written. */

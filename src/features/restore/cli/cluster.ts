@@ -3,6 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type AgentClient, readInformedView } from "../../../cli/client/agent-client.js";
+import { retry } from "../../../cli/client/retry.js";
 import { CliError, exitCodes } from "../../../cli/errors.js";
 import { runOperation } from "../../../cli/operations/run.js";
 import { printable } from "../../../cli/output/formats.js";
@@ -82,16 +83,14 @@ async function reachMajority(findAgent: () => Promise<AgentClient>): Promise<{ a
 
 /** Repeats a request while an agent is away. */
 async function withRetries<T>(request: () => Promise<T>): Promise<T> {
-  for (const untilMs = performance.now() + majorityWaitMs; ; await sleep(200)) {
-    try {
-      return await request();
-    } catch (error) {
-      if (!(error instanceof CliError) || !absences.includes(error.code)) throw error;
-      if (performance.now() < untilMs) continue;
+  const isAbsence = (error: unknown): error is CliError => error instanceof CliError && absences.includes(error.code);
+  return retry(request, { pauseMs: 200, deadlineMs: majorityWaitMs, isTemporary: isAbsence }).catch(
+    (error: unknown) => {
+      if (!isAbsence(error)) throw error;
       const hint = `${error.hint ?? ""} If the nodes cannot be started, rebuild the cluster with pg_replica setup --restore.`;
       throw new CliError(error.code, error.message, hint.trim(), error.exitCode);
-    }
-  }
+    },
+  );
 }
 
 /** @throws CliError */

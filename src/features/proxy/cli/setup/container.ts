@@ -6,8 +6,8 @@
 
 import { createHmac } from "node:crypto";
 import { resolve } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { type AgentClient, findAgent } from "../../../../cli/client/agent-client.js";
+import { retry } from "../../../../cli/client/retry.js";
 import { noCertificates } from "../../../../cli/container/credentials.js";
 import { readVisitor, type Visitor } from "../../../../cli/container/environment.js";
 import { CliError, describeError } from "../../../../cli/errors.js";
@@ -168,15 +168,13 @@ export function localIni({ set = [] }: Pick<ContainerOptions, "set">): string {
 
 /** Waits without a limit for the cluster and the roles. */
 async function waitForCluster(findServer: () => Promise<Found>, terminal: Terminal) {
-  for (let logged = ""; ; await sleep(retryMs)) {
-    try {
-      return await findServer();
-    } catch (error) {
-      const text = `waiting for the cluster: ${describeError(error)}`;
-      if (text !== logged) terminal.note(text);
-      logged = text;
-    }
-  }
+  let logged = "";
+  const onRetry = (error: Error) => {
+    const text = `waiting for the cluster: ${describeError(error)}`;
+    if (text !== logged) terminal.note(text);
+    logged = text;
+  };
+  return retry(findServer, { pauseMs: retryMs, onRetry });
 }
 
 /** Obtains the credentials of a witness, which the container deletes before it starts PgBouncer. */
