@@ -9,6 +9,7 @@ import { describeError } from "../../control/errors.js";
 import type { ConfigStatus } from "../../control/peers/gossip.js";
 import { type ClusterConfig, type NodeConfig, nodeConfig } from "../../control/state/config.js";
 import { memberById } from "../../control/state/queries.js";
+import { nextPauseMs } from "../../control/values/backoff.js";
 import { type Finding, restartBlocker, warning } from "../../control/values/findings.js";
 import type { Effect, Membership, ServerConfiguration } from "../../postgres/cluster-config/types.js";
 import type { NodeContext } from "../context.js";
@@ -30,8 +31,7 @@ export interface Attempt extends Effect {
 }
 
 const noEffect: Effect = { pendingRestart: [], overridden: [] };
-const firstRetryMs = 500;
-const longestRetryMs = 10_000;
+const backoff = { firstMs: 500, longestMs: 10_000 };
 
 const fellBack = restartBlocker(
   "fallback",
@@ -50,7 +50,7 @@ export class ConfigApplier {
   #needsReload = true;
   #mayBeEdited = false;
   #isRunning = false;
-  #retryMs = firstRetryMs;
+  #pauseMs: number | null = null;
   #retryAtMs = Number.POSITIVE_INFINITY;
 
   constructor(context: ConfigContext) {
@@ -136,13 +136,13 @@ export class ConfigApplier {
     try {
       this.#attempt = { version, error: null, ...(await this.#apply(server, config)) };
       this.#appliedVersion = version;
-      this.#retryMs = firstRetryMs;
+      this.#pauseMs = null;
     } catch (cause) {
       const error = describeError(cause);
       if (error !== this.#attempt.error) log.warning(`could not apply configuration version ${version}: ${error}`);
       this.#attempt = { version, error, ...noEffect };
-      this.#retryAtMs = clock.now() + this.#retryMs;
-      this.#retryMs = Math.min(2 * this.#retryMs, longestRetryMs);
+      this.#pauseMs = nextPauseMs(backoff, this.#pauseMs);
+      this.#retryAtMs = clock.now() + this.#pauseMs;
     }
     this.#isRunning = false;
     sendGossip();

@@ -4,6 +4,7 @@ import { describeError } from "../../control/errors.js";
 import { mustReleaseWal, type WalSpace } from "../../control/retention/wal-space.js";
 import { forOver, stallLimitMs } from "../../control/server/stalls/timer.js";
 import { currentHolder } from "../../control/state/queries.js";
+import { nextPauseMs } from "../../control/values/backoff.js";
 import { type Finding, warning } from "../../control/values/findings.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";
@@ -30,7 +31,7 @@ export interface LeftoverArchiverOptions
 const settleMs = 5000;
 /** Without a primary, every file is archived after this time. */
 const primaryTimeoutMs = 30_000;
-const retryMs = { first: 5000, longest: 300_000 };
+const backoff = { firstMs: 5000, longestMs: 300_000 };
 
 export class LeftoverArchiver {
   readonly #options: LeftoverArchiverOptions;
@@ -38,7 +39,7 @@ export class LeftoverArchiver {
   readonly #startedAtMs: number;
   #followsSinceMs: number | null = null;
   #running: { readonly needsRoom: boolean; readonly abort: AbortController } | null = null;
-  #retry = { atMs: 0, delayMs: retryMs.first, failedOn: "" };
+  #retry: { atMs: number; pauseMs: number | null; failedOn: string } = { atMs: 0, pauseMs: null, failedOn: "" };
   #isDone = false;
   /** Since the first attempt or the last progress. */
   #wait: { readonly sinceMs: number; hasFailed: boolean } | null = null;
@@ -56,7 +57,7 @@ export class LeftoverArchiver {
       ? ["archiving fails", "Correct the error in this node's server log."]
       : ["archive_command does not finish", "Check the archive. If the command hangs, end its process."];
     const problem = `it has archived none of the WAL left from its time as the primary ${forOver(stallLimitMs)}, because ${cause}`;
-    const outlook = `The node may have the only copy, and tries again within ${retryMs.longest / 60_000} minutes.`;
+    const outlook = `The node may have the only copy, and tries again within ${backoff.longestMs / 60_000} minutes.`;
     return [warning("archiver", "unarchived WAL", problem, `${fix} ${outlook}`)];
   }
 
@@ -113,12 +114,8 @@ export class LeftoverArchiver {
     this.#wait.hasFailed = true;
     const subject = "could not archive WAL from this node's time as the primary";
     this.#problems.warn(`${subject}, and will try again: ${failure.text}`, subject);
-    const { delayMs } = this.#retry;
-    this.#retry = {
-      atMs: clock.now() + delayMs,
-      delayMs: Math.min(2 * delayMs, retryMs.longest),
-      failedOn: failure.name,
-    };
+    const pauseMs = nextPauseMs(backoff, this.#retry.pauseMs);
+    this.#retry = { atMs: clock.now() + pauseMs, pauseMs, failedOn: failure.name };
   }
 
   #reportLost(names: readonly string[], needsRoom: boolean): void {

@@ -5,6 +5,7 @@
 
 import { describeError } from "../../control/errors.js";
 import { featureFailure } from "../../control/features.js";
+import { nextPauseMs } from "../../control/values/backoff.js";
 import type { Finding } from "../../control/values/findings.js";
 import type { Clock } from "./clock.js";
 import type { Logger } from "./logger.js";
@@ -23,8 +24,7 @@ export interface ContainmentOptions {
   readonly onFailure?: (error: unknown) => void;
 }
 
-const firstPauseMs = 1000;
-const longestPauseMs = 60_000;
+const backoff = { firstMs: 1000, longestMs: 60_000 };
 /** A part has recovered once it has run this long without an error. Most periodic work recurs within that time. */
 const recoveryMs = 60_000;
 /** Log at most this many different errors of one part, because a message may contain a figure that keeps changing. */
@@ -89,7 +89,7 @@ export class OptionalPart {
     this.#options.onFailure?.(error);
     if (this.isSuspended) return;
     const last = this.isFailing ? this.#failure : null;
-    const pauseMs = last === null ? firstPauseMs : Math.min(2 * last.pauseMs, longestPauseMs);
+    const pauseMs = nextPauseMs(backoff, last?.pauseMs ?? null);
     const finding = featureFailure(this.name, error);
     this.#failure = { finding, pauseMs, retryAtMs: this.clock.now() + pauseMs };
     if (this.#logged.has(finding.problem) || this.#logged.size >= mostLogged) return;

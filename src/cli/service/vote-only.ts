@@ -1,10 +1,12 @@
 /** Keeps a node's vote during `prepare`, with an agent that has outlived the server or else with a new process. */
+
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import type { Writable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import { compatibilityKey, type VoteOnlyReply, type VoteOnlyRequest } from "../../agent/process/vote-only-request.js";
 import { exitTurnTimeoutMs } from "../../control/membership/exit-turn.js";
+import { nextPauseMs } from "../../control/values/backoff.js";
 import { signalUnlessGone } from "../../postgres/os/processes.js";
 import type { Assistant } from "../../postgres/prepare/index.js";
 import { callHolder } from "../../storage/state-dir-lock.js";
@@ -25,8 +27,7 @@ export interface VoteOnlyAgentOptions {
 
 /** Once it is its turn, the agent exits within milliseconds unless it is frozen. */
 const endTimeoutMs = 2000;
-const firstRetryMs = 1000;
-const longestRetryMs = 60_000;
+const backoff = { firstMs: 1000, longestMs: 60_000 };
 
 export class VoteOnlyAgent implements Assistant {
   readonly #options: VoteOnlyAgentOptions;
@@ -70,7 +71,7 @@ export class VoteOnlyAgent implements Assistant {
     const { signal } = this.#ended;
     const survivor = await engageSurvivor(stateDir, order, onBusy);
     if (survivor !== null && (await this.#watch(survivor)) === null) return;
-    for (let retryMs = firstRetryMs; !signal.aborted; retryMs = Math.min(longestRetryMs, 2 * retryMs)) {
+    for (let retryMs = backoff.firstMs; !signal.aborted; retryMs = nextPauseMs(backoff, retryMs)) {
       const failure = await this.#watch(startVoter(program, stateDir, order, onBusy));
       if (failure === null || signal.aborted || order.duty === "start") return;
       warn(`the vote-only agent ${failure}; trying again in ${retryMs / 1000} s`);

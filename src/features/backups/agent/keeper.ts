@@ -5,6 +5,7 @@ import { waitUntil } from "../../../agent/runtime/clock.js";
 import { describeError } from "../../../control/errors.js";
 import type { Gossip } from "../../../control/peers/gossip.js";
 import { reportedDamage } from "../../../control/retention/archive-gaps.js";
+import { nextPauseMs } from "../../../control/values/backoff.js";
 import { type Finding, warning } from "../../../control/values/findings.js";
 import type { Token } from "../../../control/values/token.js";
 import { formatToken, tokensEqual } from "../../../control/values/token.js";
@@ -30,8 +31,7 @@ const slowVisitMs = 20_000;
 const slowRestFactor = 20;
 /** How long `doctor` waits for a visit. The node's other checks need the rest of its time limit. */
 const recheckWaitMs = 4000;
-const firstRetryMs = 2000;
-const longestRetryMs = 60_000;
+const backoff = { firstMs: 2000, longestMs: 60_000 };
 
 export class BackupKeeper {
   readonly #context: KeeperContext;
@@ -45,7 +45,7 @@ export class BackupKeeper {
   #visitAtMs = 0;
   /** Until then, the last visit that succeeded is recent enough for `doctor`. */
   #recentUntilMs = Number.NEGATIVE_INFINITY;
-  #retryMs = firstRetryMs;
+  #pauseMs: number | null = null;
   #visit: { readonly token: Token | null; readonly version: number; readonly stop: AbortController } | null = null;
   /** True while a visit is only searching for gaps, which can take minutes on a distant repository. */
   #isSearching = false;
@@ -144,7 +144,7 @@ export class BackupKeeper {
       await access.install(backups.repository).catch(() => undefined);
     this.#archiver = await access.archiver().catch(() => this.#archiver);
     const isReady = isOwnCommand(this.#archiver?.command ?? "");
-    this.#nextPollAtMs = this.#context.clock.now() + (isReady ? pollIntervalMs : firstRetryMs);
+    this.#nextPollAtMs = this.#context.clock.now() + (isReady ? pollIntervalMs : backoff.firstMs);
     this.#isChecking = false;
   }
 
@@ -181,15 +181,15 @@ export class BackupKeeper {
       this.#problem = null;
       const tookMs = clock.now() - startedAtMs;
       this.#recentUntilMs = clock.now() + (tookMs > slowVisitMs ? slowRestFactor * tookMs : recheckAfterMs);
-      this.#retryMs = firstRetryMs;
+      this.#pauseMs = null;
     } catch (error) {
       const problem = `cannot use the backup repository: ${describeError(error)}`;
       const isObsolete = stop.signal.aborted || (token !== null && !tokensEqual(token, this.#ownToken()));
       if (!isObsolete && problem !== this.#problem?.problem) log.warning(problem);
       const fix = hintOf(error) || "Check that this node reaches the repository.";
       if (!isObsolete) this.#problem = warning("backup", "repository", problem, fix);
-      this.#visitAtMs = clock.now() + this.#retryMs;
-      this.#retryMs = Math.min(2 * this.#retryMs, longestRetryMs);
+      this.#pauseMs = nextPauseMs(backoff, this.#pauseMs);
+      this.#visitAtMs = clock.now() + this.#pauseMs;
     }
     this.#visit = null;
     this.#isSearching = false;
@@ -237,7 +237,7 @@ export class BackupKeeper {
         if (error.code === "bad-repository" && state.backups?.range) await record(null);
         throw error;
       });
-    if (!(await record(range)).ok) this.#visitAtMs = clock.now() + firstRetryMs;
+    if (!(await record(range)).ok) this.#visitAtMs = clock.now() + backoff.firstMs;
     return findings;
   }
 }

@@ -10,13 +10,13 @@ import {
   refuse,
   refuseToken,
 } from "../../../control/state/outcome.js";
+import { nextPauseMs } from "../../../control/values/backoff.js";
 import { tokensEqual } from "../../../control/values/token.js";
 import { type BackupCommand, type BackupState, describeJob, isSameSort, type Job } from "./record.js";
 import { branchOf } from "./schedule.js";
 
 const endedKept = 8;
-const firstRetryMs = 60_000;
-const longestRetryMs = 3_600_000;
+const backoff = { firstMs: 60_000, longestMs: 3_600_000 };
 
 export function applyBackupCommand(
   state: ControlState,
@@ -94,8 +94,8 @@ function failJob(
 ): Applied {
   const { message, atMs, isCanceled } = command;
   const earlier = ended.failures.find((failure) => isSameSort(failure.kind, kind));
-  const doubledMs = earlier === undefined ? firstRetryMs : 2 * (earlier.retryAtMs - earlier.atMs);
-  const retryAtMs = atMs + (isCanceled ? longestRetryMs : Math.min(doubledMs, longestRetryMs));
+  const lastPauseMs = earlier === undefined ? null : earlier.retryAtMs - earlier.atMs;
+  const retryAtMs = atMs + (isCanceled ? backoff.longestMs : nextPauseMs(backoff, lastPauseMs));
   const failures = [...ended.failures.filter((failure) => failure !== earlier), { kind, atMs, message, retryAtMs }];
   const next = { ...state, backups: { ...ended, failures } };
   if (earlier !== undefined) return accept(next);

@@ -6,6 +6,7 @@
  */
 
 import { describeError } from "../../../control/errors.js";
+import { nextPauseMs } from "../../../control/values/backoff.js";
 import { isUnable, type Unable, unable } from "../../../control/values/unable.js";
 import { Queue } from "../../../storage/queue.js";
 import { type Answer, method, type Order, type Outcome, type Reply, type Request } from "../state/reads.js";
@@ -74,10 +75,12 @@ export class Nodes {
     const { now, sleep, patienceMs } = this.#options;
     const deadlineMs = now() + patienceMs;
     let attempts = 0;
+    let pauseMs: number | null = null;
     return async (isBlocked) => {
       attempts += 1;
       if ((isBlocked || attempts >= leastAttempts) && now() >= deadlineMs) return false;
-      await sleep(Math.min(firstPauseMs * 2 ** (attempts - 1), maxPauseMs));
+      pauseMs = nextPauseMs({ firstMs: firstPauseMs, longestMs: maxPauseMs }, pauseMs);
+      await sleep(pauseMs);
       return true;
     };
   }
