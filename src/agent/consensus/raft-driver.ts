@@ -22,7 +22,7 @@ import type {
   Term,
 } from "../../raft/types.js";
 import type { RaftStorage } from "../../storage/types.js";
-import { type Clock, sleep } from "../runtime/clock.js";
+import { type Clock, waitUntil } from "../runtime/clock.js";
 import { Ticker } from "../runtime/ticker.js";
 import type { StateMachine } from "./state-machine.js";
 
@@ -177,7 +177,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
     this.#stopped = true;
     this.#ticker.stop();
     this.#abandonProposals();
-    while (this.#pumping) await sleep(this.#options.clock, 0);
+    await waitUntil(this.#options.clock, () => !this.#pumping, Number.POSITIVE_INFINITY, 0);
     await this.#options.storage.close();
   }
 

@@ -44,18 +44,29 @@ export function sleep(clock: Pick<Clock, "after">, ms: number, signal?: AbortSig
 }
 
 /** Resolves with undefined if `work` takes longer than `ms`. The work itself continues. */
-export function withTimeout<T>(clock: Clock, ms: number, work: Promise<T>): Promise<T | undefined> {
+export function withTimeout<T>(clock: Pick<Clock, "after">, ms: number, work: Promise<T>): Promise<T | undefined> {
   return new Promise((resolve, reject) => {
     void work.then(resolve, reject).finally(clock.after(ms, () => resolve(undefined)));
   });
 }
 
-/** Polls `isMet`. Returns false on timeout. */
-export async function waitUntil(clock: Clock, isMet: () => boolean, timeoutMs: number, pollMs = 20): Promise<boolean> {
+/**
+ * Calls `look` until its result is final, or the time is up, and returns the last result. By default a true result is
+ * final, so a condition gives false on timeout.
+ */
+export async function waitUntil<T>(
+  clock: Pick<Clock, "after" | "now">,
+  look: () => T | Promise<T>,
+  timeoutMs: number,
+  pollMs: number | (() => number) = 20,
+  isFinal: (seen: T) => boolean = Boolean,
+): Promise<T> {
   const untilMs = clock.now() + timeoutMs;
-  while (!isMet()) {
-    if (clock.now() >= untilMs) return false;
-    await sleep(clock, pollMs);
+  for (;;) {
+    const result = look();
+    // A plain result is judged at once, before anything else can run.
+    const seen = result instanceof Promise ? await result : result;
+    if (isFinal(seen) || clock.now() >= untilMs) return seen;
+    await sleep(clock, typeof pollMs === "number" ? pollMs : pollMs());
   }
-  return true;
 }

@@ -17,7 +17,7 @@ import { Queue } from "../../storage/queue.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
-import { sleep, withTimeout } from "../runtime/clock.js";
+import { waitUntil, withTimeout } from "../runtime/clock.js";
 import { modeOf } from "../runtime/mode.js";
 import type { LeaseKeeper } from "./lease.js";
 import type { NodeRecord } from "./node-record.js";
@@ -211,13 +211,10 @@ export class RestartInPlace {
     return outcome.code === "stale-token" ? "a failover has begun since the shutdown" : outcome.message;
   }
 
-  async #submitUntil(untilMs: number, command: CommandBody): Promise<Outcome> {
+  #submitUntil(untilMs: number, command: CommandBody): Promise<Outcome> {
     const { clock, submit } = this.#options;
-    for (;;) {
-      const outcome = await submit(command);
-      if (outcome.ok || finalRefusals.has(outcome.code) || clock.now() >= untilMs) return outcome;
-      await sleep(clock, claimRetryMs);
-    }
+    const isFinal = (outcome: Outcome) => outcome.ok || finalRefusals.has(outcome.code);
+    return waitUntil(clock, () => submit(command), untilMs - clock.now(), claimRetryMs, isFinal);
   }
 
   /** Writes are queued, so that the last note wins. Returns false if the write failed. */

@@ -3,7 +3,7 @@ import { describeError } from "../../control/errors.js";
 import type { Baseline, Failure, Operation, Plan, StepId, StepReport } from "../../control/state/operations/record.js";
 import type { NodeContext } from "../context.js";
 import { hintOf } from "../errors.js";
-import { type Clock, sleep } from "../runtime/clock.js";
+import { type Clock, waitUntil } from "../runtime/clock.js";
 
 /** What the Raft leader's runner offers beyond commands. */
 export type LeaderAccess = Pick<NodeContext, "state" | "submit" | "gossip" | "log">;
@@ -100,28 +100,32 @@ export function isNotYet(seen: object): seen is NotYet {
 }
 
 /** Calls `check` until it has a result, or the time is up. An error other than an `OperationError` counts as `NotYet`. */
-export async function poll<T extends object>(
+export function poll<T extends object>(
   { clock, isObsolete, leader }: Pick<StepContext, "clock" | "isObsolete" | "leader">,
   { ms, node, progress, everyMs = pollMs }: Limit,
   check: () => Promise<T | NotYet>,
 ): Promise<T | NotYet> {
   let untilMs = clock.now() + ms;
   let reached: string | number | null = null;
-  for (let pauseMs = everyMs; ; await sleep(clock, pauseMs)) {
+  let pauseMs = everyMs;
+  const look = () => {
     if (isObsolete()) throw new Obsolete();
     pauseMs = everyMs;
-    const seen = await check().catch((error: unknown) => {
+    return check().catch((error: unknown) => {
       if (error instanceof OperationError) throw error;
       pauseMs = pollMs;
       return notYet(describeError(error));
     });
-    if (!isNotYet(seen)) return seen;
+  };
+  const isFinal = (seen: T | NotYet) => {
+    if (!isNotYet(seen)) return true;
     if (node !== undefined && leader !== undefined) requireDataNode(leader, node);
     const position: string | number | null = progress?.() ?? reached;
     if (position !== reached) untilMs = clock.now() + ms;
     reached = position;
-    if (clock.now() >= untilMs) return seen;
-  }
+    return clock.now() >= untilMs;
+  };
+  return waitUntil(clock, look, Number.POSITIVE_INFINITY, () => pauseMs, isFinal);
 }
 
 /** Only the leader can tell, because a restarted agent may not know all members yet. */

@@ -1,7 +1,7 @@
 /** Surrounds a read with the positions that order it among the reads of the other nodes. */
 
 import type { FeatureMember } from "../../../agent/features.js";
-import { sleep } from "../../../agent/runtime/clock.js";
+import { waitUntil } from "../../../agent/runtime/clock.js";
 import { describeError } from "../../../control/errors.js";
 import { compareLsn, type Lsn } from "../../../control/values/lsn.js";
 import { isUnable, type Unable } from "../../../control/values/unable.js";
@@ -44,13 +44,9 @@ async function awaitReplay(member: Member, { timeline, lsn }: Position): Promise
   const { self } = member.view();
   // A position on another timeline proves nothing.
   if (self.timeline !== timeline || self.diverged) return `it does not follow timeline ${timeline}`;
-  const deadlineMs = member.clock.now() + replayWaitMs;
-  for (;;) {
-    const replayed = await replayedBy(member);
-    if (compareLsn(replayed, lsn) >= 0) return null;
-    if (member.clock.now() >= deadlineMs) return `it has replayed up to ${replayed}, but has not reached ${lsn}`;
-    await sleep(member.clock, replayPollMs);
-  }
+  const hasReached = (replayed: Lsn) => compareLsn(replayed, lsn) >= 0;
+  const replayed = await waitUntil(member.clock, () => replayedBy(member), replayWaitMs, replayPollMs, hasReached);
+  return hasReached(replayed) ? null : `it has replayed up to ${replayed}, but has not reached ${lsn}`;
 }
 
 async function replayedBy({ server }: Member): Promise<Lsn> {

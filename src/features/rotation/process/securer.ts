@@ -1,6 +1,5 @@
 /** The `Securer` of a real node. Tasks change the files, and this class puts the changes into force. */
 
-import { setTimeout as sleep } from "node:timers/promises";
 import type { AgentHandle } from "../../../agent/environment.js";
 import { CommandError } from "../../../agent/errors.js";
 import { loadCredentials } from "../../../agent/process/credentials.js";
@@ -11,7 +10,9 @@ import {
   readSecuring,
 } from "../../../agent/process/provisioning/files.js";
 import type { Provisioning } from "../../../agent/process/provisioning/provisioning.js";
+import { systemClock } from "../../../agent/process/system-clock.js";
 import type { RunTask } from "../../../agent/process/tasks/protocol.js";
+import { waitUntil } from "../../../agent/runtime/clock.js";
 import { modeOf } from "../../../agent/runtime/mode.js";
 import type { Member } from "../../../control/state/member.js";
 import { checkPeerLogin } from "../../../postgres/client/peer-login.js";
@@ -93,7 +94,6 @@ export class NodeSecurer implements Securer {
 }
 
 /** A reload takes a moment. Waiting for it here saves the leader from having the step repeated. */
-async function soon(isDone: () => boolean): Promise<boolean> {
-  for (let attempt = 0; attempt < 60 && !isDone(); attempt++) await sleep(50);
-  return isDone();
+function soon(isDone: () => boolean): Promise<boolean> {
+  return waitUntil(systemClock, isDone, 3000, 50);
 }

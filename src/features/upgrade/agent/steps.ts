@@ -1,7 +1,7 @@
 /** The steps of a major upgrade (docs/internals/major-upgrade.md). The work on the nodes' files is done by tasks. */
 
 import { awaitHeld, awaitOpen, commitGeneration, nextTimeline, stopCluster } from "../../../agent/generation/steps.js";
-import { sleep } from "../../../agent/runtime/clock.js";
+import { withTimeout } from "../../../agent/runtime/clock.js";
 import { onNode } from "../../../agent/steps/on-node.js";
 import { type Kind, leaderOf, Obsolete, OperationError, type RunContext } from "../../../agent/steps/step.js";
 import { describeError } from "../../../control/errors.js";
@@ -95,11 +95,13 @@ class PauseTooLong extends OperationError {
 
 /** Fails when the pause has reached its limit. The task ends with the step. */
 async function inTime<T>(context: RunContext, plan: UpgradePlan, pausedMs: number, work: Promise<T>): Promise<T> {
-  const timer = new AbortController();
-  const late = sleep(context.clock, Math.max(0, plan.pauseLimitMs - pausedMs), timer.signal).then(() => {
-    throw new PauseTooLong(plan);
-  });
-  return Promise.race([work, late]).finally(() => timer.abort());
+  const done = await withTimeout(
+    context.clock,
+    Math.max(0, plan.pauseLimitMs - pausedMs),
+    work.then((result) => ({ result })),
+  );
+  if (done === undefined) throw new PauseTooLong(plan);
+  return done.result;
 }
 
 async function onHeldNode<T extends Converted>(
@@ -205,9 +207,8 @@ async function commit(context: RunContext, plan: UpgradePlan): Promise<StepRepor
 async function sample(context: RunContext): Promise<StepReport> {
   const state = leaderOf(context).state();
   const order = { node: nodeName(state, currentHolder(state) ?? 0), name: "sample", input: { limitMs: sampleMs } };
-  const timer = new AbortController();
   const work = onNode(context, { ...order, silenceMs: sampleMs }).catch(() => undefined);
-  await Promise.race([work, sleep(context.clock, 2 * sampleMs, timer.signal)]).finally(() => timer.abort());
+  await withTimeout(context.clock, 2 * sampleMs, work);
   return quiet;
 }
 
