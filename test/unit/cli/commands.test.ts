@@ -8,6 +8,7 @@ import { saveVoteOnlyConfig } from "../../../src/agent/process/vote-only-config.
 import { splitHostPort } from "../../../src/cli/client/address.js";
 import { findAgent, readView } from "../../../src/cli/client/agent-client.js";
 import { askSocket } from "../../../src/cli/client/agent-socket.js";
+import { retry } from "../../../src/cli/client/retry.js";
 import { awaitServerStart, parsePidFile } from "../../../src/cli/client/starting-server.js";
 import { CliError, errorLines } from "../../../src/cli/errors.js";
 import { runFailover, runPause } from "../../../src/cli/manage/failover.js";
@@ -321,4 +322,30 @@ test("the command line: list -f json prints the members, exit code 0", async () 
   const argv = ["node", "pg_replica", "list", "--socket", agent.path, "-f", "json"];
   assert.equal(await runProgram(buildProgram(terminal), argv), 0);
   assert.equal((JSON.parse(terminal.lines.join("\n")) as { primary: string }).primary, "a");
+});
+
+/** Fails with each message in turn, and then succeeds. */
+const failing =
+  (...messages: string[]) =>
+  async () => {
+    const message = messages.shift();
+    if (message === undefined) return "done";
+    throw new Error(message);
+  };
+
+test("a request is repeated without a limit on the attempts, and each pause is announced", async () => {
+  const announced: boolean[] = [];
+  const request = failing(...Array(20).fill("busy"));
+  assert.equal(await retry(request, { pauseMs: 0, onRetry: (_, isFirst) => announced.push(isFirst) }), "done");
+  assert.deepEqual(announced, [true, ...Array(19).fill(false)]);
+});
+
+test("a final error or a passed deadline ends the attempts, and announces no other", async () => {
+  const announced: string[] = [];
+  const onRetry = ({ message }: Error) => announced.push(message);
+  const isTemporary = ({ message }: Error) => message === "busy";
+  await assert.rejects(retry(failing("busy", "refused"), { pauseMs: 0, isTemporary, onRetry }), /refused/);
+  for (const deadlineMs of [0, -1])
+    await assert.rejects(retry(failing("late"), { pauseMs: 0, deadlineMs, onRetry }), /late/);
+  assert.deepEqual(announced, ["busy"]);
 });
