@@ -9,7 +9,7 @@ import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
 import { type Candidate, diskWasRolledBack, hasReached } from "./positions.js";
 import { boundOf } from "./wal-bound.js";
-import { hasFinalOffer, walOfferOf } from "./wal-handover.js";
+import { hasFinalOffer } from "./wal-handover.js";
 
 export function hasEveryCommit(input: LeaderInput, candidate: Candidate): boolean {
   if (hasAllWal(input, candidate)) return true;
@@ -34,7 +34,8 @@ export function hasAllWal(input: LeaderInput, candidate: Candidate): boolean {
   if (lastGranted === null || diskWasRolledBack(input, candidate)) return false;
   // The last primary has all of its own WAL. Its marker is not checked, because it may have been granted its lease
   // without ever writing one.
-  if (lastGranted.holder === candidate.member.id || hasFinalOffer(input, candidate)) return true;
+  if (lastGranted.holder === candidate.member.id) return true;
+  if (input.state.durability.inForce === null && hasFinalOffer(input, candidate)) return true;
   if (!released?.shutdownLsn || !tokensEqual(released.token, lastGranted.token)) return false;
   return hasReached(candidate.report, released.token, released.shutdownLsn);
 }
@@ -60,25 +61,15 @@ export function lastCommitOf({ state: { lastGranted }, gossip }: Pick<LeaderInpu
  * once its server has exited or its agent has applied or heard of `begin`, so the gossip must show one of those. The time of its
  * arrival proves nothing, because a confirmation may still have been on its way.
  *
- * Under the quorum guarantee, this is the end of the WAL that the last primary offers instead. A logical consumer may have
- * received a commit that was never acknowledged, and the new primary must have that one too.
+ * Under the quorum guarantee, it is never final. It is read from one disk, which may have lost WAL that a standby has.
  */
 export function finalCommitOf(input: LeaderInput): Lsn | null {
   const { current, lastGranted, durability } = input.state;
   const heard = lastGranted && input.gossip.get(lastGranted.holder);
-  if (!heard || !input.mayGrant.ok) return null;
+  if (!heard || !input.mayGrant.ok || durability.inForce !== null) return null;
   const knownIndex = Math.max(heard.gossip.applied, heard.gossip.lastCommit?.heardOf ?? 0);
   const knowsOfBegin = current !== null && !tokensEqual(current, lastGranted.token) && knownIndex >= current.index;
-  if (!hasExited(input) && !knowsOfBegin) return null;
-  if (durability.inForce === null) return lastCommitOf(input);
-  const offer = walOfferOf(input);
-  // With logical slots, accept only a final offer. A backend that still runs can write a commit that is never
-  // acknowledged, but that a logical consumer receives.
-  return offer === null || (offer.isFinal !== true && hasLogicalSlots(input)) ? null : offer.endLsn;
-}
-
-function hasLogicalSlots({ state: { slots } }: LeaderInput): boolean {
-  return slots !== undefined && (slots.native.length > 0 || slots.slots.some(({ logical }) => logical !== undefined));
+  return hasExited(input) || knowsOfBegin ? lastCommitOf(input) : null;
 }
 
 /** Whether the last primary has announced the exit of its server. */

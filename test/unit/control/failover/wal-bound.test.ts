@@ -119,17 +119,14 @@ test("what a restarted primary offers as a standby does not prove that a node ha
   assert.match(elect(cluster, { 2: at(cluster, "0/200") }, change), /would need 1 more/);
 });
 
-test("the last primary's offer stands in for a standby, but beside logical slots only if it is final", () => {
+test("under the quorum guarantee, the last primary's offer proves nothing, because its disk may have lost WAL", () => {
   const cluster = quorumCluster();
   cluster.begin({ reason: "operator" });
-  const decideWith = (more: { isFinal?: true }, lsn = "0/200") => {
+  for (const more of [{}, { isFinal: true }] as const) {
     const walOffer = { token: cluster.first, timeline: 2, endLsn: "0/200", ...more };
-    const change = { gossip: heard({ 1: { walOffer, applied: 1000 } }), mayGrant: { ok: true, why: "" } };
-    return elect(cluster, { 2: at(cluster, lsn) }, change);
-  };
-  assert.equal(decideWith({}), "promote 2");
-  assert.match(decideWith({}, "0/100"), /would need 1 more/);
-  cluster.state = { ...cluster.state, slots: { version: 1, slots: [], native: ["orders"], lost: [] } };
-  assert.match(decideWith({}), /would need 1 more/);
-  assert.equal(decideWith({ isFinal: true }), "promote 2");
+    const lastCommit = { token: cluster.first, lsn: "0/200" };
+    const gossip = heard({ 1: { walOffer, lastCommit, applied: 1000 } });
+    const change = { gossip, mayGrant: { ok: true, why: "" } };
+    assert.match(elect(cluster, { 2: at(cluster, "0/200") }, change), /would need 1 more/);
+  }
 });
