@@ -109,6 +109,7 @@ import { turnOfLostNode, turnsAfterReinit } from "./turns.js";
 import { updates } from "./updates.js";
 import { sickVolumes } from "./volumes.js";
 import { walHandovers } from "./wal-handover.js";
+import { walLosses } from "./wal-loss.js";
 
 export const scenarios: readonly Scenario[] = [
   timelineBetweenTenures,
@@ -117,6 +118,7 @@ export const scenarios: readonly Scenario[] = [
   reusedTimeline,
   exitBeforePromotion,
   ...walHandovers,
+  ...walLosses,
   ...sickNodes,
   ...addresses,
   undialedLeader,

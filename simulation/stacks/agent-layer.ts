@@ -37,6 +37,7 @@ import { startSiteFaults } from "../faults/cluster/sites.js";
 import { Swaps } from "../faults/cluster/swaps.js";
 import { startDrains, withWaits } from "../faults/cluster/switchovers.js";
 import { startUpdates } from "../faults/cluster/updates.js";
+import { healWalLoss, startWalLoss } from "../faults/cluster/wal-loss.js";
 import { AgentProcess } from "../world/agent/agent-process.js";
 import { AgentHost } from "../world/agent/host.js";
 import { startClients } from "../world/cluster/clients.js";
@@ -129,6 +130,7 @@ export class AgentLayer implements Layer, AgentRunner {
     startBackups(cluster);
     startGenerations(cluster);
     startRotations(cluster);
+    startWalLoss(cluster);
     return cluster.truth.clusterId === "" ? null : encodeState(cluster.truth);
   }
 
@@ -285,6 +287,7 @@ export class AgentLayer implements Layer, AgentRunner {
       healStall(this.cluster, host);
       if (host.applyDelayMs > 0) host.delayReplay(0);
       host.start();
+      healWalLoss(host);
       host.config = {
         ...host.config,
         maximumLagOnFailover: -1,
@@ -336,6 +339,7 @@ export class AgentLayer implements Layer, AgentRunner {
     const details = [
       { phase, stall, timeline, written, flushed, replayed, markerToken, lease, conninfo, rejoin, listOnDisk },
       { ...host.nodeState, slots: [...host.slots], usesSlot: host.primarySlotName, files: host.files?.describe() },
+      { hole: host.hole, receivedPastHole: host.receivedPastHole },
       { hold: host.stateFiles.get(holdFile), swap: host.staged.swap, stagedEnd: host.staged.copy?.end },
       state,
     ];

@@ -15,17 +15,21 @@ import {
   drawSites,
   drawSwaps,
   drawUpdates,
+  drawWalLoss,
 } from "../world/conditions/features.js";
 import { type ClusterKnobs, drawClusterKnobs } from "../world/conditions/knobs.js";
 import type { StackOptions } from "./options.js";
 
 const never = Number.POSITIVE_INFINITY;
+/** Off until the election survives a bad disk; then 0.5. */
+const walLossEveryLeases = never;
 
 /** Draws the cluster's knobs and adapts the world's to them. Values in `options` take precedence. */
 export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
   const { seed, set, clusterKnobs: given } = options;
   const random = new Random(seed, 20);
-  const profile = given?.profile ?? pickProfile(seed, random, given === undefined);
+  const losesWal = given === undefined && options.stack !== "features" && drawWalLoss(seed);
+  const profile = given?.profile ?? pickProfile(seed, random, given === undefined, losesWal);
   const knobs: Knobs = {
     ...drawn,
     ...(profile === "" ? {} : stableRaftKnobs(profile, random, drawn)),
@@ -93,6 +97,8 @@ export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
         permitRollbackChance: 0,
         adoptsFirstNode: false,
       }),
+    // Only one disk may be bad at a time.
+    ...(losesWal && { walLossEveryMs: walLossEveryLeases * knobs.leaseMs, diskFaults: false, permitRollbackChance: 0 }),
     ...given,
     ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
   };

@@ -29,6 +29,7 @@ import { StreamChecks } from "./streams.js";
 import { SwapChecks } from "./swaps.js";
 import { VoteChecks } from "./votes.js";
 import { WaitChecks } from "./waits.js";
+import { WalLossChecks } from "./wal-loss.js";
 
 /** A record that a client has read or had acknowledged. */
 interface Observed {
@@ -63,12 +64,14 @@ export class Checker implements ClusterObserver {
   #planned: Token | null = null;
   readonly #pledged = new Map<NodeId, Token>();
   readonly #votes = new VoteChecks();
+  readonly #walLoss: WalLossChecks;
   #firstPrimary = 0;
   acknowledgedSinceHeal = 0;
 
   constructor(cluster: Cluster, pooler: Pooler) {
     this.#cluster = cluster;
     this.crashes = new CrashChecks(cluster);
+    this.#walLoss = new WalLossChecks(cluster, this.crashes);
     this.backups = new BackupChecks(cluster);
     this.generations = new GenerationChecks(cluster);
     this.operations = new OperationChecks(cluster);
@@ -157,11 +160,13 @@ export class Checker implements ClusterObserver {
   }
 
   #lost(server: Server, told: Observed): never {
+    const loser = this.#walLoss.loserOf(told);
     throw new Violation(
       told.what === "write" ? "lost-write" : "lost-read",
       `a ${told.what === "write" ? "write acknowledged" : "value read"} at ${told.at} of node ${told.branch.writer}'s ` +
         `timeline ${told.branch.timeline} is not in the WAL of node ${server.id} (timeline ${server.branch.timeline}, ` +
-        `written ${server.written}); they part at ${commonEnd(server.branch, told.branch)}`,
+        `written ${server.written}); they part at ${commonEnd(server.branch, told.branch)}` +
+        (loser === undefined ? "" : `; the disk of node ${loser.id} has lost it`),
     );
   }
 
@@ -235,8 +240,11 @@ export class Checker implements ClusterObserver {
     }
     const promised = this.#promised;
     if (promised !== null && !holds(server.branch, server.written, promised.branch, promised.at)) {
-      this.#lost(server, promised);
+      if (!this.#walLoss.isExcused(promised)) this.#lost(server, promised);
+      this.#cluster.marks.lostWithTwoFaults++;
+      this.#promised = null;
     }
+    this.#walLoss.opened();
     const last = this.#acknowledged;
     if (last === null || holds(server.branch, server.written, last.branch, last.at)) {
       if (tokensEqual(token, this.#planned)) this.#cluster.marks.switchoverLostNothing++;
@@ -307,7 +315,7 @@ export class Checker implements ClusterObserver {
     if (command.type === "begin" && command.reason === "lease-expired") this.#checkLeasesEndWithin(0, "early-begin");
     if (command.type === "cancelHandover") this.waits.checkCancellation(before, command.text, command.atMs);
     if (command.type === "beginSetChange") this.#setChangeBegan(before, command.atMs);
-    if (command.type === "promote") this.#promoteCommitted(command.token, command.node, command.lsn, before);
+    if (command.type === "promote") this.#promoteCommitted(command, before);
     this.crashes.committed(command, before, this.#acknowledgedWhileOpen);
     if (command.type === "grant") this.#checkLeasesEndWithin(0, "early-grant");
     if (command.type === "settleLease") this.#checkLeasesEndWithin(state.leaseMs, "early-settlement");
@@ -340,7 +348,8 @@ export class Checker implements ClusterObserver {
     }
   }
 
-  #promoteCommitted(token: Token, node: NodeId, lsn: string, before: ControlState): void {
+  #promoteCommitted(command: Extract<Command, { type: "promote" }>, before: ControlState): void {
+    const { token, node, lsn } = command;
     const key = formatToken(token);
     const other = this.#holders.get(key);
     if (other !== undefined && other !== node) {
@@ -361,8 +370,12 @@ export class Checker implements ClusterObserver {
     }
     const promised = this.#promised;
     if (promised === null || server === undefined || durability.inForce === null || phase.allowDataLoss) return;
-    if (!tokensEqual(this.#pledged.get(node) ?? null, token)) return;
-    if (!holds(server.branch, server.flushed, promised.branch, promised.at)) this.#lost(server, promised);
+    // The node may have lost WAL since it reported. It must not open then.
+    const end = this.#walLoss.loserOf(promised) === server ? fromLsn(lsn) : server.flushed;
+    if (holds(server.branch, end, promised.branch, promised.at)) return;
+    this.#walLoss.chosenWithout(promised, command, before);
+    if (tokensEqual(this.#pledged.get(node) ?? null, token) && !this.#walLoss.isExcused(promised))
+      this.#lost(server, promised);
   }
 
   /** Since WAL is ordered, the promise covers everything before its first record. */

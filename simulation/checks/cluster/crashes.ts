@@ -63,7 +63,12 @@ export class CrashChecks {
     // The chosen node may have lost its disk since it reported.
     if (has(chosen) || has(chosen, fromLsn(command.lsn))) return;
     this.#givenUp = last;
-    if (before.durability.inForce !== null || old === undefined || !has(old) || !this.#isAwaited(old, command, before))
+    if (
+      before.durability.inForce !== null ||
+      old === undefined ||
+      !has(old, old.recoverableEnd) ||
+      !this.#isAwaited(old, command, before)
+    )
       return;
     const waitedMs = command.atMs - this.#outageSinceMs;
     if (waitedMs * (1 + world.knobs.clockRateBound) + 2 >= this.#cluster.knobs.crashRecoveryTimeoutMs) {
@@ -78,18 +83,22 @@ export class CrashChecks {
   }
 
   /** False in the cases for which docs/reference/failure-modes.md allows a loss before the time limit. */
-  #isAwaited(old: AgentHost, { by, atMs }: Command, state: ControlState): boolean {
-    const { phase, members, promotions } = state;
+  #isAwaited(old: AgentHost, command: Command, state: ControlState): boolean {
+    const { phase, promotions } = state;
     const { world, voters } = this.#cluster;
     if (phase.kind === "recruit" && phase.allowDataLoss) return false;
     if (!isElectable(memberById(state, old.id)) || !voters.includes(old.id)) return false;
     if (old.rejoin !== null || old.retired || world.marks.diskRolledBack > 0) return false;
     if (old.stalledUntilMs > this.#outageSinceMs - world.knobs.leaseMs) return false;
     const lastTwo = promotions.slice(-2).filter(({ holder, forkLsn }) => holder === old.id && forkLsn === null);
-    if (lastTwo.length === 2) return false;
+    return lastTwo.length < 2 && this.isHeardByProposer(old.id, command, state);
+  }
+
+  /** Whether the leader that proposed the command was in contact with the node's agent at that time. */
+  isHeardByProposer(id: NodeId, { by, atMs }: Command, { members }: ControlState): boolean {
     const leader = members.findLast(({ name }) => name === by)?.id;
-    if (leader === old.id) return true;
-    const contact = this.#contacts.get(`${old.id} ${leader}`);
+    if (leader === id) return true;
+    const contact = this.#contacts.get(`${id} ${leader}`);
     return contact !== undefined && contact.sinceMs < atMs && atMs - contact.lastMs <= this.#longestGapMs;
   }
 

@@ -12,8 +12,11 @@ import { holds } from "../../world/postgres/wal.js";
 export function checkCopies({ knobs, truth, servers }: Cluster, primary: Server, at: number): void {
   const { second_site, strict } = truth.config?.document.quorum ?? {};
   if (knobs.sites === null || truth.durability.inForce === null) return;
-  // A standby may have begun a rejoin since it confirmed the write.
-  const hasCopy = (one: Server) => one.rejoin !== null || holds(one.branch, one.flushed, primary.branch, at);
+  // A standby may have begun a rejoin or lost WAL since it confirmed the write.
+  const hasCopy = ({ rejoin, branch, flushed, lostRecords }: Server) =>
+    rejoin !== null ||
+    holds(branch, flushed, primary.branch, at) ||
+    (lostRecords !== null && holds(lostRecords.branch, lostRecords.upTo, primary.branch, at));
   const copies = servers.flatMap((one) => (one !== undefined && one !== primary && hasCopy(one) ? [one.id] : []));
   if (second_site === "required" && !copies.some((id) => siteOf(id) !== siteOf(primary.id))) {
     throw new Violation("one-site", `node ${primary.id} acknowledges ${at}, which is in no other site`);

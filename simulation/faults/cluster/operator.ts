@@ -75,14 +75,15 @@ function toggleTag({ random, knobs, servers, world }: Cluster, agent: AgentProce
  * After the faults, clears the tags, removes members that have no machine, and accepts data loss if an election needs a
  * node that will never return.
  */
-export function repair({ world }: Cluster, disks: Disks, agent: AgentProcess): void {
+export function repair({ world, servers }: Cluster, disks: Disks, agent: AgentProcess): void {
   const { state } = agent;
   for (const member of state.members) {
     if (member.id > world.maxNodes) agent.command("remove", { node: member.name });
     if (member.tags.nofailover || member.tags.nosync !== clearedTags(member.tags).nosync)
       agent.propose({ type: "updateMember", member: { ...member, tags: clearedTags(member.tags) } });
   }
-  const isLost = (id: number) => memberById(state, id) === undefined || disks.isMissed(id);
+  const hasLostOnlyCopy = (id: number) => state.durability.acks === 0 && Boolean(servers[id]?.lostRecords);
+  const isLost = (id: number) => memberById(state, id) === undefined || disks.isMissed(id) || hasLostOnlyCopy(id);
   const isBlocked =
     state.phase.kind === "recruit"
       ? !state.phase.allowDataLoss && state.durability.members.some(isLost)

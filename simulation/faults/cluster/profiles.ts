@@ -240,6 +240,22 @@ function unrecordedOpenings(random: Random, d: Draw): Partial<ClusterKnobs> {
   };
 }
 
+/** Disks lose WAL in a cluster that is otherwise healthy, and whose standbys confirm commits quickly. */
+function badDisks(random: Random, d: Draw): Partial<ClusterKnobs> {
+  return {
+    ...quorumFailovers(random, d),
+    primaryFaultEveryMs: random.chance(0.3) ? d(4, 10) : never,
+    firstFailoverMs: never,
+    contestedEveryMs: never,
+    isolatesPrimary: false,
+    dataPartitionEveryMs: never,
+    serverRestartMeanMs: d(0.02, 1),
+    flushMeanMs: d(0.001, 0.01),
+    shipMeanMs: d(0.001, 0.03),
+    standbyFlushMeanMs: 0,
+  };
+}
+
 const profiles: Readonly<Record<string, typeof agentRestarts>> = {
   quorumFailovers,
   setChanges,
@@ -252,12 +268,16 @@ const profiles: Readonly<Record<string, typeof agentRestarts>> = {
   leases,
   joins,
   crashes,
+  badDisks,
 };
 export const profileNames = Object.keys(profiles);
 
-/** `crashes` is drawn from a stream of its own, so that recorded seeds keep their profiles. */
-export function pickProfile(seed: number, random: Random, mayCrash: boolean): string {
-  const drawn = random.chance(0.6) ? random.pick(profileNames.filter((name) => name !== "crashes")) : "";
+/** `crashes` and `badDisks` are drawn from streams of their own, so that recorded seeds keep their profiles. */
+export function pickProfile(seed: number, random: Random, mayCrash: boolean, losesWal: boolean): string {
+  const drawn = random.chance(0.6)
+    ? random.pick(profileNames.filter((name) => name !== "crashes" && name !== "badDisks"))
+    : "";
+  if (losesWal && drawn === "" && new Random(seed, 28).chance(0.8)) return "badDisks";
   return mayCrash && drawn !== "" && new Random(seed, 27).chance(0.1) ? "crashes" : drawn;
 }
 

@@ -290,6 +290,9 @@ export class AgentHost extends Server<HostCluster> {
     } else if (source !== undefined) {
       if (isIntact) cluster.marks[rejoin.method === "rebuild" ? "rebuildStarted" : "rewindStarted"]++;
       rejoin.phase = "destroyed";
+      this.hole = null;
+      // A copy begins with a checkpoint.
+      if (rejoin.method === "rebuild" && source.phase === "primary") source.redoAt = source.written;
       this.#truncate(rejoin.method === "rebuild" ? 0 : Math.min(this.written, commonEnd(this.branch, source.branch)));
       this.#copy(source);
     } else if (isIntact && cluster.world.nowMs - sinceMs > findSourceMs) this.#finishRejoin("given-up");

@@ -26,6 +26,7 @@ const retentionStream = 70;
 const updateStream = 120;
 const addressStream = 130;
 const findingStream = 140;
+const walLossStream = 150;
 const operationStream = 80;
 const generationStream = 82;
 const rotationStream = 110;
@@ -97,6 +98,15 @@ export function drawBackups(seed: number): boolean {
 /** Whether the primary loses its address. */
 export function drawLostAddress(seed: number): boolean {
   return new Random(seed, addressStream).chance(0.06);
+}
+
+/** The share of the schedules in which disks lose WAL, unless another feature rules that out. */
+const walLossShare = 0.4;
+
+/** The models of slots, restores and the second cluster know no lost WAL. */
+export function drawWalLoss(seed: number): boolean {
+  const isModelled = !drawRetention(seed) && !drawGenerations(seed) && drawSwaps(seed) === null;
+  return isModelled && new Random(seed, walLossStream).chance(walLossShare);
 }
 
 export function drawIrrelevantFindings(seed: number): number {

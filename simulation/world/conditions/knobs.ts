@@ -156,6 +156,8 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     replaceAfterMeanMs: d(0.2, 4),
     /** More disks may fail than quorum mode tolerates, so that the operator has to accept data loss. */
     losesPromised: random.chance(0.2),
+    /** One disk loses the end of its WAL. */
+    walLossEveryMs: never,
 
     dataPartitionEveryMs: sometimes(0.3, () => d(1, 6), never),
     dataPartitionForMs: d(0.5, 5),

@@ -108,6 +108,7 @@ export function modelServer(
     return token === null ? [] : [{ description: `token ${formatToken(token)} after ` } as T];
   }
   const marker = new MarkerReader({ query: queryMarker }, () => undefined, process.clock.now);
+  const stallProbes = modelStallProbes(cluster, host);
 
   return {
     async observe(_isRoutine, expectedMarker) {
@@ -142,7 +143,9 @@ export function modelServer(
       if (delayMs === 0 || keepsDelay !== true) await waitFor(() => host.replayDone, deadlineMs, "PLEDGE_NOT_PROVEN");
       host.handed = null;
       const end = await step("prove the pledge", () => ({ lsn: toLsn(host.replayed), timeline: host.timeline }));
-      return { ...end, lastPrimaryLsn, markerToken: await marker.find({ ...end, inRecovery: true }, expectedMarker) };
+      const markerToken = await marker.find({ ...end, inRecovery: true }, expectedMarker);
+      const damagedUpTo = keepsDelay === true ? null : await stallProbes.damage.damagedUpTo();
+      return { ...end, lastPrimaryLsn, markerToken, ...(damagedUpTo && { damagedUpTo }) };
     },
     handedWal: modelHandedWal(cluster, process, step),
     async promote(deadlineMs, parentTimeline = null, newestTimeline = 1, onProgress) {
@@ -234,7 +237,7 @@ export function modelServer(
         effect();
       }),
     ),
-    stallProbes: modelStallProbes(cluster, host),
+    stallProbes,
     keepLogicalSlots: async () => ({ hasFailoverSlots: false, foreign: [] }),
     probeConnection: () => process.askSupervisor("connect", () => undefined),
     countCommits: (piece) => step("count commits", () => fromLsn(piece.endLsn) - fromLsn(piece.fromLsn)),
@@ -266,7 +269,8 @@ function testableVolume(process: Process, kind: VolumeKind): TestableVolume {
 }
 
 function receiveLsn(host: AgentHost): Lsn | null {
-  return host.streamedInLife === host.life ? toLsn(host.streamedEnd ?? host.flushed) : null;
+  if (host.streamedInLife !== host.life) return null;
+  return toLsn(Math.max(host.streamedEnd ?? host.flushed, host.receivedPastHole ?? 0));
 }
 
 function observe(host: AgentHost): ServerObservation {

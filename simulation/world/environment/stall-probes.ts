@@ -16,9 +16,19 @@ export function modelStallProbes(cluster: Cluster, host: AgentHost): StallProbes
     if (!upstream?.files || !host.files) return false;
     return !["", upstream.files.historyOf(upstream.timeline)].includes(host.files.historyOf(upstream.timeline));
   };
+  /** Like `WalDamage`, remembers how far the server had received before it was told to fetch the WAL again. */
+  let forgotten: { readonly timeline: number; readonly at: number } | null = null;
+  const awaitedLsn = () =>
+    forgotten?.timeline === host.timeline && host.flushed < forgotten.at ? toLsn(forgotten.at) : null;
+  const unreplayable = () =>
+    host.receivedPastHole !== null && host.replayed < host.receivedPastHole ? toLsn(host.receivedPastHole) : null;
   const damagedUpTo = (): string | null => {
     const lost = cluster.servers[host.conninfo]?.lostWal;
-    return lost?.how === "damaged" && host.written < lost.upTo ? toLsn(lost.upTo) : null;
+    return lost?.how === "damaged" && host.written < lost.upTo ? toLsn(lost.upTo) : unreplayable();
+  };
+  const refetch = async () => {
+    if (host.receivedPastHole !== null) forgotten = { timeline: host.timeline, at: host.receivedPastHole };
+    host.receivedPastHole = null;
   };
   const parked = (): StandbySample => ({
     replayLsn: toLsn(host.replayed),
@@ -48,7 +58,7 @@ export function modelStallProbes(cluster: Cluster, host: AgentHost): StallProbes
       return host.replayDone && (hasConflictingHistory() || damagedUpTo() !== null) ? parked() : null;
     },
     couldStream: async () => admittingUpstream(cluster, host) !== null,
-    damage: { damagedUpTo: async () => damagedUpTo(), awaitedLsn: () => null, refetch: async () => undefined },
+    damage: { damagedUpTo: async () => awaitedLsn() ?? damagedUpTo(), awaitedLsn, refetch },
     recoveryConflict: async () => "none",
     receiverSocket: async () => null,
     endReceiver(pid) {

@@ -10,6 +10,7 @@ import type { AgentHost } from "../agent/host.js";
 import type { Process } from "../agent/process.js";
 import type { Cluster } from "../cluster/cluster.js";
 import { type Branch, branchAt, commonEnd, fromLsn, toLsn } from "../postgres/wal.js";
+import { apparentEnd } from "../postgres/wal-loss.js";
 
 /** The branches that have been read, in each cluster. */
 const branchLists = new WeakMap<object, Branch[]>();
@@ -29,6 +30,7 @@ export function modelWalReader(
   /** A promotion keeps the segments of the timeline that it leaves. */
   const hasWal = (timeline: number, end: number) =>
     host.written >= end && [host.branch, branchAt(host.branch, end)].some((branch) => branch.timeline === timeline);
+  const foundEnd = () => apparentEnd(host.hole, host.written, host.redoAt);
   const read = <T>(timeline: number, end: number, name: string, effect: () => T): Promise<T> =>
     process.afterWrite(["wal"], () =>
       process.call(
@@ -49,15 +51,25 @@ export function modelWalReader(
       }
     },
     findWalEnd: (timeline, from) =>
-      read(timeline, fromLsn(from), "find the end of the WAL", () => ({
-        endLsn: toLsn(host.written),
-        commitLsn: toLsn(Math.max(fromLsn(from), Math.min(host.written, host.branch.lastCommitAt))),
-      })),
-    findReceivedWal: (timeline, from) =>
+      // The WAL of a bad disk can end before a standby's.
+      read(
+        timeline,
+        Math.min(fromLsn(from), host.lostRecords?.after ?? Number.POSITIVE_INFINITY),
+        "find the end of the WAL",
+        () => ({
+          endLsn: toLsn(foundEnd()),
+          commitLsn: toLsn(Math.max(fromLsn(from), Math.min(foundEnd(), host.branch.lastCommitAt))),
+        }),
+      ),
+    findReceivedWal: (timeline, from, receivedLsn) =>
       read(timeline, fromLsn(from), "find the end of the received WAL", () => {
         if (branchAt(host.branch, host.written).timeline !== timeline)
           throw new Error("the WAL ends on another timeline");
-        return { endLsn: toLsn(host.written), damagedUpTo: null };
+        const end = Math.max(foundEnd(), fromLsn(from));
+        return {
+          endLsn: toLsn(end),
+          damagedUpTo: receivedLsn !== null && fromLsn(receivedLsn) > end ? receivedLsn : null,
+        };
       }),
     readWal: (timeline, from, to) =>
       read(timeline, fromLsn(to), "read WAL", () => {
@@ -67,6 +79,13 @@ export function modelWalReader(
         host.flushed = Math.max(host.flushed, fromLsn(to));
         const length = Math.min(fromLsn(to) - fromLsn(from), cluster.knobs.handoverRecords);
         const bytes = new Uint8Array(length).fill(branches.indexOf(branch));
+        const { hole } = host;
+        if (hole !== null && fromLsn(from) < hole.upTo && fromLsn(from) + length > hole.after) {
+          // A file that was cut reads as zeros once the server has written past the cut.
+          if (hole.how === "removed" || (hole.how === "cut" && host.written <= hole.upTo))
+            throw new Error("the WAL is gone");
+          bytes.fill(damaged, Math.max(0, hole.after - fromLsn(from)));
+        }
         const isLast = fromLsn(from) + length === fromLsn(to);
         const { damagedOfferChance } = cluster.knobs;
         if (isLast && damagedOfferChance > 0 && cluster.random.chance(damagedOfferChance)) bytes[length - 1] = damaged;

@@ -9,6 +9,7 @@ import type { Conditions } from "../conditions/conditions.js";
 import type { Volumes } from "./volumes.js";
 import { acceptsStart, type Branch, branchAt, commonEnd, nextFork } from "./wal.js";
 import type { WalFiles } from "./wal-files.js";
+import { isAtHole, readableUpTo, type WalHole } from "./wal-loss.js";
 
 export type ServerPhase = "down" | "preparing" | "starting" | "recovery" | "promoting" | "primary" | "stopping";
 
@@ -27,6 +28,7 @@ export interface Peer {
 
   // ---- sending
   readonly lostWal: LostWal | null;
+  readonly hole: WalHole | null;
   readonly slots: ReadonlySet<string>;
   readonly downstreams: Map<NodeId, Session>;
   readonly waiters: readonly number[];
@@ -43,6 +45,7 @@ export interface Peer {
   readonly primarySlotName: string;
   readonly streamsAs: NodeId;
   readonly stall: Stall | null;
+  readonly receivedPastHole: number | null;
   upstream: Session | null;
   newestTimeline: number;
   streamedInLife: number;
@@ -52,7 +55,7 @@ export interface Peer {
   reconnect(afterMs: number): void;
 }
 
-/** WAL that a server cannot send. Only scenarios lose any. */
+/** Older WAL that a server cannot send. Only scenarios lose any. */
 export interface LostWal {
   readonly upTo: number;
   readonly how: "removed" | "damaged";
@@ -103,6 +106,7 @@ export function admittingUpstream(cluster: ReplicationNetwork, standby: Peer): P
 export function connect(cluster: ReplicationNetwork, standby: Peer): boolean {
   const upstream = admittingUpstream(cluster, standby);
   if (upstream === null || standby.written < (upstream.lostWal?.upTo ?? 0)) return false;
+  if (isAtHole(upstream.hole, standby.written) || standby.written < (standby.receivedPastHole ?? 0)) return false;
   // History files come over before the start is refused.
   const timeline = branchAt(standby.branch, standby.written).timeline;
   const accepted = acceptsStart(upstream.branch, upstream.flushed, timeline, standby.written);
@@ -180,7 +184,7 @@ export function ship(cluster: ReplicationNetwork, upstream: Peer): void {
       endSession(cluster, session);
       continue;
     }
-    if (!turnsTo(cluster, standby, upstream, session.sent)) {
+    if (isAtHole(upstream.hole, session.sent) || !turnsTo(cluster, standby, upstream, session.sent)) {
       endSession(cluster, session);
       continue;
     }
@@ -191,7 +195,7 @@ export function ship(cluster: ReplicationNetwork, upstream: Peer): void {
     const { branch } = upstream;
     const atMost = cluster.world.faultsPaused ? Number.POSITIVE_INFINITY : cluster.knobs.shipRecords;
     const end = standby.files === null ? upstream.flushed : Math.min(upstream.flushed, nextFork(branch, session.sent));
-    const flushed = Math.min(end, session.sent + atMost);
+    const flushed = Math.min(end, session.sent + atMost, readableUpTo(upstream.hole, session.sent));
     session.inFlight = true;
     session.sent = flushed;
     cluster.later(standby.id, cluster.delay(cluster.knobs.shipMeanMs), "WAL", () =>

@@ -21,6 +21,7 @@ import { Retained } from "./slots.js";
 import { serverVolumes, tableVolumes, type VolumeKind, Volumes } from "./volumes.js";
 import { Branch, branchAt, markerAt } from "./wal.js";
 import { WalFiles } from "./wal-files.js";
+import type { LostRecords, WalHole } from "./wal-loss.js";
 
 /** What the server's work costs on a slow volume, in writes. A checkpoint adds one for each record since the last. */
 const writes = { start: 5, promotion: 5, leastCheckpoint: 5, mostCheckpoint: 200 };
@@ -98,6 +99,12 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   readonly volumes: Volumes;
   /** The last record that a checkpoint has covered. */
   #checkpointedAt = 0;
+  /** Crash recovery needs no WAL up to here. */
+  redoAt = 0;
+  /** WAL that the disk has lost since the server started. */
+  hole: WalHole | null = null;
+  /** The records that a hole has last cut off. */
+  #cutOff: LostRecords | null = null;
 
   // ---- in memory
   phase: ServerPhase = "down";
@@ -112,6 +119,8 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   knownEnd: number | null = null;
   /** The receive position, which handed WAL does not move; null if it is `flushed`. */
   streamedEnd: number | null = null;
+  /** The receive position of a standby whose replay has met a hole. It does not stream that WAL again by itself. */
+  receivedPastHole: number | null = null;
   /** The note in the state directory: where handed WAL will end. */
   handed: { readonly timeline: number; readonly end: number } | null = null;
   lease: SharedLease = { token: null, deadlineMs: 0, open: false };
@@ -171,6 +180,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.written = end;
     this.flushed = end;
     this.replayed = end;
+    this.redoAt = end;
     this.absent = absent;
     this.streamsAs = id;
     this.volumes = new Volumes(cluster, id);
@@ -245,11 +255,74 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   /** Writes the buffers of a checkpoint. */
   writeBuffers(then: () => void): void {
     const upTo = this.written;
+    const wasPrimary = this.phase === "primary";
     const count = Math.min(writes.mostCheckpoint, writes.leastCheckpoint + Math.max(0, upTo - this.#checkpointedAt));
     this.afterWrites(tableVolumes, count, () => {
       this.#checkpointedAt = upTo;
+      if (wasPrimary) this.redoAt = Math.max(this.redoAt, upTo);
       then();
     });
+  }
+
+  // ---- lost WAL
+
+  /** The end of WAL that crash recovery would reach. */
+  get recoverableEnd(): number {
+    const { hole, written } = this;
+    return hole === null || this.redoAt >= hole.upTo ? written : Math.min(written, hole.after);
+  }
+
+  /** The records that the disk has last lost, whether or not the server has noticed. */
+  get lostRecords(): LostRecords | null {
+    const { branch, written, recoverableEnd } = this;
+    return recoverableEnd < written ? { branch, after: recoverableEnd, upTo: written } : this.#cutOff;
+  }
+
+  /**
+   * The disk loses the WAL after `wanted`, but not the last checkpoint or the start of the timeline. Without those the server
+   * would not start, which is no worse than a lost host. Returns false if nothing is lost.
+   */
+  loseWal(how: WalHole["how"], wanted: number): boolean {
+    const { phase, written, cluster } = this;
+    const hasCrashed = phase === "down" && this.shutdownAt === null;
+    const isStreamed = this.streamedEnd === null && (this.files?.missing ?? 0) === 0;
+    if (!(phase === "primary" || phase === "recovery" || hasCrashed) || !isStreamed || this.rejoin !== null)
+      return false;
+    const after = Math.max(wanted, this.redoAt, this.branch.forkAt + 1);
+    if (after >= this.flushed) return false;
+    cluster.marks.walLost++;
+    cluster.world.note(`the WAL of node ${this.id} after ${after} is ${how}, up to ${written}`);
+    this.hole = { how, after, upTo: written };
+    if (phase === "recovery" && this.replayed < written) this.#stopReplayAtHole(after);
+    return true;
+  }
+
+  /** The startup process finds no valid record, and ends the receiver. */
+  #stopReplayAtHole(after: number): void {
+    const { hole, replayed } = this;
+    this.cluster.marks.replayMetHole++;
+    if (this.streamedInLife === this.life) this.receivedPastHole = this.written;
+    this.#cutWalAt(Math.max(after, replayed));
+    this.hole = hole && replayed > after ? { ...hole, upTo: replayed } : null;
+    this.#disconnect();
+  }
+
+  #cutWalAt(end: number): void {
+    this.#cutOff = this.lostRecords;
+    this.written = end;
+    this.flushed = end;
+    this.replayed = Math.min(this.replayed, end);
+  }
+
+  /** Crash recovery takes a hole for the end of the WAL. */
+  #recoverUpToHole(): void {
+    if (this.recoverableEnd === this.written) return;
+    const earlier = this.#cutOff;
+    this.cluster.marks.recoveredShort++;
+    this.#cutWalAt(this.recoverableEnd);
+    // Replay may already have cut off the rest of the same hole.
+    if (earlier?.branch === this.branch && earlier.after === this.hole?.after) this.#cutOff = earlier;
+    this.hole = null;
   }
 
   // ---- the fence
@@ -490,7 +563,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     // A startup process that has its last page cached ends recovery there.
     this.written = this.flushed = this.knownEnd ?? this.flushed;
     this.knownEnd = null;
-    if (this.#lacksWal()) {
+    if (this.#lacksWal() || this.hole?.upTo === this.written) {
       // PostgreSQL reads its last record again, does not find it, and panics.
       this.#end(true);
       return;
@@ -536,6 +609,8 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.flushed = this.written;
     // The received WAL may end before the upstream's newest branch.
     this.branch = new Branch(branchAt(this.branch, this.written), this.written, timeline, this.id);
+    this.redoAt = this.written;
+    this.receivedPastHole = null;
     this.visible = this.written;
     this.confirmed = 0;
     if (this.files?.promoted(this.branch).namedUnreached === true) cluster.marks.unreachedParent++;
@@ -582,6 +657,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
       this.flushed = this.written;
       this.shutdownAt = this.flushed;
       if (wasPrimary) this.#shutdownCheckpoint = { branch: this.branch, at: this.flushed };
+      if (wasPrimary) this.redoAt = this.flushed;
       this.stoppedAsPrimary = wasPrimary;
       ship(cluster, this);
       // WAL senders get some time to send the shutdown checkpoint.
@@ -694,6 +770,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.#isKilled = false;
     this.knownEnd = null;
     this.streamedEnd = null;
+    this.receivedPastHole = null;
     this.receiverWaitsSinceMs = null;
     this.backendsGone = gone ? true : null;
     if (gone) {
@@ -732,6 +809,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     }
     this.life++;
     this.phase = "starting";
+    this.#recoverUpToHole();
     const lacksWal = this.#lacksWal();
     // After a clean shutdown, the data is consistent only at the former end of WAL.
     const isInconsistent = lacksWal && this.shutdownAt !== null;
@@ -800,6 +878,8 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.rejoin = data.rejoin === null ? null : { ...data.rejoin };
     this.files = data.files?.copy() ?? null;
     this.replayed = this.flushed;
+    this.redoAt = this.flushed;
+    this.hole = null;
     this.shutdownAt = null;
   }
 

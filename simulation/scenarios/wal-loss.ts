@@ -1,0 +1,160 @@
+/** In quorum mode, one disk loses WAL that was acknowledged. The checks reject the loss of any commit. */
+import { currentHolder } from "../../src/control/state/queries.js";
+import type { AgentHost } from "../world/agent/host.js";
+import { type WalHole, walLossKinds } from "../world/postgres/wal-loss.js";
+import type { Scenario, Script } from "./script.js";
+
+const never = Number.POSITIVE_INFINITY;
+const knobs = { quorum: true };
+
+/** Only `ahead` confirms the last commits. It does not replay them, so its gossip does not show that it has them. */
+async function confirmOnOneStandby(script: Script): Promise<[primary: AgentHost, ahead: AgentHost, behind: AgentHost]> {
+  await script.settledSet(3);
+  const [primary, ahead, behind] = await script.trio();
+  ahead.beginStall("pausedReplay");
+  script.cutReplication(behind.id);
+  await script.until("commits that one standby lacks", () => primary.visible > behind.written + 3);
+  return [primary, ahead, behind];
+}
+
+/** Leaves the host no more WAL than `behind` has. */
+function loseWal(script: Script, host: AgentHost, behind: AgentHost, how: WalHole["how"] = "removed"): void {
+  script.expect(host.loseWal(how, behind.written), `node ${host.id} to lose WAL`);
+}
+
+async function expectCommitsKept(script: Script, old: AgentHost): Promise<void> {
+  const { branch, visible } = old;
+  const next = await script.until("a new primary", () => {
+    const { writable } = script.cluster;
+    return writable?.branch !== branch && writable;
+  });
+  script.expect(next.branch.forkAt >= visible, "the new primary to have every commit");
+}
+
+export const shortOffer: Scenario = {
+  name: "short-offer",
+  text: "A crashed primary that has lost its newest WAL offers the rest, and the election still waits for a late standby.",
+  knobs,
+  async run(script) {
+    const [primary, ahead, behind] = await confirmOnOneStandby(script);
+    loseWal(script, primary, behind);
+    primary.offUntilMs = never;
+    primary.killPostmaster();
+    script.freezeAgent(ahead.id, script.leaseMs);
+    await expectCommitsKept(script, primary);
+  },
+};
+
+export const shortRecovery: Scenario = {
+  name: "short-recovery",
+  text: "A primary that recovers with too little WAL stands for election, which still waits for a late standby.",
+  knobs,
+  async run(script) {
+    const [primary, ahead, behind] = await confirmOnOneStandby(script);
+    loseWal(script, primary, behind, "zeroed");
+    primary.stop("immediate");
+    script.crashAgent(primary.id);
+    script.freezeAgent(ahead.id, script.leaseMs);
+    await expectCommitsKept(script, primary);
+  },
+};
+
+const holeInOffer = walLossKinds.map(
+  (how): Scenario => ({
+    name: `commits-after-${how}-wal`,
+    text: `A primary commits on after its newest WAL was ${how}, and a late standby keeps those commits when it crashes.`,
+    knobs,
+    async run(script) {
+      const [primary, ahead, behind] = await confirmOnOneStandby(script);
+      await script.until("the standby to have all WAL", () => ahead.written === primary.written);
+      loseWal(script, primary, behind, how);
+      for (let count = 0; count < 3; count++) await script.acknowledged();
+      primary.killPostmaster();
+      script.freezeAgent(ahead.id, script.leaseMs);
+      await expectCommitsKept(script, primary);
+    },
+  }),
+);
+
+export const standbyLosesUnreplayedWal: Scenario = {
+  name: "standby-loses-unreplayed-wal",
+  text: "An election waits for the last primary if the only standby that has confirmed its commits cannot replay them.",
+  knobs,
+  async run(script) {
+    const [primary, ahead, behind] = await confirmOnOneStandby(script);
+    loseWal(script, ahead, behind, "cut");
+    script.crashMachine(primary.id, 4 * script.leaseMs);
+    await expectCommitsKept(script, primary);
+  },
+};
+
+const standbyRestartsWithoutWal: Scenario = {
+  name: "standby-restarts-without-wal",
+  text: "A standby that restarts without commits that it has confirmed streams them again, and can then take over.",
+  knobs,
+  async run(script) {
+    const [primary, ahead, behind] = await confirmOnOneStandby(script);
+    const { visible } = primary;
+    loseWal(script, ahead, behind);
+    script.crashMachine(ahead.id);
+    await script.until("it to have them again", () => ahead.upstream !== null && ahead.flushed > visible);
+    script.crashMachine(primary.id, never);
+    script.reconnect();
+    await expectCommitsKept(script, primary);
+  },
+};
+
+const bothCopiesLost: Scenario = {
+  name: "both-copies-lost",
+  text: "The cluster goes on if a standby forgets its last commits and the primary's host is lost, and the check excuses that.",
+  knobs,
+  async run(script) {
+    const [primary, ahead, behind] = await confirmOnOneStandby(script);
+    loseWal(script, ahead, behind);
+    script.crashMachine(ahead.id);
+    script.crashMachine(primary.id, never);
+    script.reconnect();
+    await script.successorOf(primary);
+    script.expect(script.cluster.marks.lostWithTwoFaults === 1, "the commits to be lost");
+  },
+};
+
+export const walLosses: readonly Scenario[] = [standbyLosesUnreplayedWal, standbyRestartsWithoutWal, bothCopiesLost];
+
+/** The election does not pass these yet. */
+export const failingWalLosses: readonly Scenario[] = [
+  shortOffer,
+  shortRecovery,
+  ...holeInOffer,
+  {
+    name: "standby-forgets-before-election",
+    text: "If a standby restarts without commits that it has confirmed, the crashed primary's healthy host supplies them.",
+    knobs,
+    async run(script) {
+      const [primary, ahead, behind] = await confirmOnOneStandby(script);
+      loseWal(script, ahead, behind);
+      script.cutReplication(primary.id);
+      script.crashMachine(ahead.id);
+      await script.until("the standby to be back", () => ahead.reachable);
+      await script.sleep(script.leaseMs / 10);
+      primary.offUntilMs = script.world.nowMs + 2 * script.leaseMs;
+      primary.killPostmaster();
+      script.reconnect();
+      await expectCommitsKept(script, primary);
+    },
+  },
+  {
+    name: "chosen-standby-loses-wal",
+    text: "A standby that restarts with less WAL than it was chosen with is not promoted.",
+    knobs,
+    async run(script) {
+      const [primary, ahead, behind] = await confirmOnOneStandby(script);
+      script.crashMachine(primary.id, 4 * script.leaseMs);
+      await script.until("the standby to be chosen", () => currentHolder(script.state) === ahead.id);
+      loseWal(script, ahead, behind);
+      ahead.stop("immediate");
+      script.reconnect();
+      await expectCommitsKept(script, primary);
+    },
+  },
+];
