@@ -46,7 +46,7 @@
 
 /*
  * No agent runs between two failed starts.  After 10 s without one, an election stops waiting for a crashed primary
- * (silenceLimitMs in src/control/failover/crash-wait.ts).
+ * (silenceLimitMs in src/control/failover/election/wait-for-commits.ts).
  */
 #define LONGEST_BACKOFF_MS 5000
 /* A start that lasts this long, including prepare, resets the restart backoff. */

@@ -180,7 +180,7 @@ export interface Postmaster {
   /** Reads the WAL files of `timeline`. `commitLsn` is `from` if no commit ends after that. */
   findWalEnd(timeline: number, from: Lsn): Promise<WalEnd>;
   /** See `findReceivedWal`. */
-  findReceivedWal(timeline: number, from: Lsn, receivedLsn: Lsn | null): Promise<ReceivedWal>;
+  findReceivedWal(timeline: number, from: Lsn, receivedLsn: Lsn | null): Promise<ReceivedWal | null>;
   /** See `readUnflushedToken`. Absent in the simulator. */
   unflushedToken?(): Promise<Token | null>;
   /** Flushes and returns a piece of WAL that begins at `from`, and ends at `to` or earlier within one segment. */

@@ -14,7 +14,7 @@ import type { ControlState } from "../control/state/control-state.js";
 import type { ScheduledRestart } from "../control/state/planned.js";
 import { memberById, nodeName, promotionOf } from "../control/state/queries.js";
 import type { Lsn } from "../control/types.js";
-import { lsnDifference } from "../control/values/lsn.js";
+import { compareLsn, lsnDifference } from "../control/values/lsn.js";
 import type { Token } from "../control/values/token.js";
 import { formatToken, tokensEqual } from "../control/values/token.js";
 import { lossViews } from "../control/view/losses.js";
@@ -127,7 +127,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     collations: observation?.collations ?? {},
     walRoomBytes: sources.walSpace === null ? null : walRoomBytes(sources.walSpace),
     // Optional fields come last, because V8 adds every field that follows a spread by a slow path.
-    ...(observation?.commitLsn && { commitLsn: observation.commitLsn }),
+    ...lastCommitOf(observation),
     ...(sources.tracking?.upstreamLsn && { upstreamLsn: sources.tracking.upstreamLsn }),
     ...(observation?.inRecovery && observation.readsArchive && { readsArchive: true }),
     ...(sources.tracking?.upstreamLost && { upstreamLost: true }),
@@ -311,6 +311,12 @@ const defaultServerPort = 5432;
 /** Limits on the number of names reported. The full lists are available on the server. */
 const maxPendingSettings = 32;
 const maxForeignSlots = 32;
+
+function lastCommitOf(observation: ViewSources["observation"]): Pick<Gossip, "commitLsn" | "isCommitFlushed"> {
+  const { commitLsn, flushLsn } = observation ?? {};
+  if (commitLsn === undefined) return {};
+  return flushLsn && compareLsn(commitLsn, flushLsn) <= 0 ? { commitLsn, isCommitFlushed: true } : { commitLsn };
+}
 
 function serverRole(sources: ViewSources): Gossip["role"] {
   const { observation, lease, state } = sources;

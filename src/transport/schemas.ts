@@ -102,6 +102,7 @@ const coreGossip = v.object({
   replayLsn: v.nullable(lsn),
   writeLsn: v.nullable(lsn),
   commitLsn: v.exactOptional(lsn),
+  isCommitFlushed: v.exactOptional(v.literal(true)),
   oldestLsn: v.exactOptional(v.nullable(lsn)),
   token: v.nullable(token),
   upstream: v.nullable(text),

@@ -63,8 +63,9 @@ export function modelWalReader(
       ),
     findReceivedWal: (timeline, from, receivedLsn) =>
       read(timeline, fromLsn(from), "find the end of the received WAL", () => {
-        if (branchAt(host.branch, host.written).timeline !== timeline)
-          throw new Error("the WAL ends on another timeline");
+        const newest = branchAt(host.branch, host.written).timeline;
+        if (newest > timeline) throw new Error("the WAL ends on a later timeline");
+        if (newest < timeline) return null;
         const end = Math.max(foundEnd(), fromLsn(from));
         return {
           endLsn: toLsn(end),

@@ -8,7 +8,7 @@
  */
 
 import { describeError } from "../../control/errors.js";
-import { heardWithin } from "../../control/failover/positions.js";
+import { heardWithin } from "../../control/failover/presence.js";
 import { whyNoCandidate } from "../../control/failover/switchover.js";
 import { isCanceledByOperator } from "../../control/state/history-texts.js";
 import { isReleased } from "../../control/state/queries.js";

@@ -1,11 +1,11 @@
 /**
- * The last primary's part in keeping its commits (`src/control/failover/crash-wait.ts`). Once its lease has ended, it reads where
+ * The last primary's part in keeping its commits (`src/control/failover/election/wait-for-commits.ts`). Once its lease has ended, it reads where
  * its last commit ends, and offers its WAL to the standbys, so that one of them is promoted without waiting for crash recovery.
  * Enforces invariant crash-keeps-commits.
  */
 
 import { describeError } from "../../control/errors.js";
-import { unreplicatedFrom } from "../../control/failover/crash-wait.js";
+import { unreplicatedFrom } from "../../control/failover/wal-handover.js";
 import { lastAdvanceMs, replayStallMs } from "../../control/peers/advance.js";
 import type { Gossip, WalOffer } from "../../control/peers/gossip.js";
 import { isReleased } from "../../control/state/queries.js";
@@ -161,8 +161,8 @@ export class LastCommit {
 
   /**
    * True if this node offers its WAL although the standbys have every commit under the quorum guarantee. It does so
-   * only if the election is delayed, for example by a standby that hangs. This agent must have run the primary itself,
-   * which proves that the disk was not restored since.
+   * only if the election is delayed, for example by a candidate that lacks WAL. The offer then proves nothing. This agent
+   * must have run the primary itself, so that the files are of that history.
    */
   #offersDespiteQuorum(token: Token): boolean {
     const { clock, lease } = this.#options;

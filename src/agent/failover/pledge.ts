@@ -10,14 +10,13 @@ import {
   describeManualPromotion,
   timelineBeforeManualPromotion,
 } from "../../control/failover/lineage/lineage.js";
-import { compareMarkers, type Position } from "../../control/failover/positions.js";
 import { confirmsCommits, isDelayedStandby } from "../../control/membership/delay.js";
 import { onlyResemblesOrigin } from "../../control/standby/origin.js";
-import type { Report } from "../../control/state/promotion.js";
+import type { Position, Report } from "../../control/state/promotion.js";
 import { isElectable, lastFollowable, memberById } from "../../control/state/queries.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
-import { tokensEqual } from "../../control/values/token.js";
+import { compareMarkers, tokensEqual } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import type { PledgeResult } from "../../postgres/replication/pledge.js";
 import type { LocalServer } from "../../postgres/types.js";
@@ -193,7 +192,7 @@ export class Pledger {
    * Returns why this node reports no position, or null. A node that lacks a volume, delays replay or may lack the WAL
    * of a planned swap must not be promoted, even while its member record still lets the leader choose it.
    */
-  #whyWithheld(position: Extract<Report, { kind: "position" }>): string | null {
+  #whyWithheld(position: Position): string | null {
     const { volumes, state, selfId, record } = this.#options;
     if (!isElectable(memberById(state(), selfId))) return null;
     if (onlyResemblesOrigin(state(), selfId, record, position))
@@ -223,7 +222,7 @@ export class Pledger {
   }
 
   /** Reports no position if the server diverged from the cluster's history at an unknown point. */
-  #unlessDiverged(position: Extract<Report, { kind: "position" }>): Report {
+  #unlessDiverged(position: Position): Report {
     const why = this.#describeManualPromotion({ markerToken: position.token, timeline: position.timeline });
     return why === null ? position : { kind: "unable", why };
   }

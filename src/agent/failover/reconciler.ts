@@ -343,6 +343,7 @@ export class Reconciler {
       pledge: record.pledge,
       pointedAt: record.pointedAt,
       promotedUnder: record.promotedUnder,
+      reached: gossip.get(selfId)?.reached,
       promotedElsewhere: record.isPromotedInThisBoot ? null : { ledForMs: quorumStatus.ledForMs },
       server: Object.assign(this.#serverMonitor.sample, {
         followingToken: this.#upstream.token,

@@ -1,16 +1,17 @@
 /**
  * During an election, tells the other nodes where this node's WAL ends, and offers that WAL to them
- * (`src/control/failover/wal-bound.ts`). The election then need not wait for this node's replay or promotion.
+ * (`src/control/failover/election/admit.ts`). The election then need not wait for this node's replay or promotion.
  * `last-commit.ts` does the same for a primary that has accepted writes.
  */
 
 import { describeError } from "../../control/errors.js";
 import { leaseTimings, longestLeaseMs } from "../../control/failover/lease.js";
-import type { Position, Recruit } from "../../control/failover/positions.js";
+import { chainOf } from "../../control/failover/lineage/lineage.js";
 import type { Gossip, WalBound, WalOffer } from "../../control/peers/gossip.js";
+import type { Position, Recruit } from "../../control/state/promotion.js";
 import { isReleased, promotionOf } from "../../control/state/queries.js";
-import { compareLsn } from "../../control/values/lsn.js";
-import { compareTokens, type Token, tokensEqual } from "../../control/values/token.js";
+import { laterLsn } from "../../control/values/lsn.js";
+import { compareMarkers, type Token, tokensEqual } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
@@ -149,24 +150,32 @@ export class WalBoundReporter {
 
   async #findBound(election: Token, seen: ServerObservation): Promise<Found | null> {
     const { state, record, volumes, serverStatus, server, postmaster } = this.#options;
-    if (!hasStoppedReceiving(seen)) return null;
-    const { pointedAt: token, promotedUnder } = record;
+    const { pointedAt, promotedUnder } = record;
+    if (!hasStoppedReceiving(seen) || pointedAt === null) return null;
     const marker = serverStatus.lastMarker ?? null;
-    const { timeline = null, forkLsn = null } = promotionOf(state(), token) ?? {};
-    if (token === null || timeline === null || forkLsn === null) return null;
-    // The newest WAL must be that of the primary which this node has followed last, and none of it may be missing.
-    const hasNewer = [promotedUnder, marker].some((other) => other !== null && compareTokens(other, token) > 0);
+    // The newest WAL must be from the primary which this node has followed last, and none of it may be missing.
+    const hasNewer = [promotedUnder, marker].some((other) => compareMarkers(other, pointedAt) > 0);
     if (hasNewer || this.#mayWalChange || record.rejoinUnder(marker) !== null || volumes.whyNotPromotable() !== null)
       return null;
     const receivedLsn = server.stallProbes?.damage.awaitedLsn(seen) ?? seen.receiveLsn;
-    const replayLsn = seen.replayLsn ?? forkLsn;
-    const from = compareLsn(replayLsn, forkLsn) > 0 ? replayLsn : forkLsn;
-    const { endLsn, damagedUpTo } = await postmaster.findReceivedWal(timeline, from, receivedLsn);
-    if (this.#mayWalChange || !tokensEqual(record.pointedAt, token)) return null;
-    // If the files are damaged after `endLsn`, the bound must still cover all that this node may have confirmed.
-    const bound = { election, token, timeline, lsn: damagedUpTo ?? endLsn };
-    // Offer the WAL only if the marker proves whose it is, because two promotions can have the same timeline number.
-    return { bound, offer: tokensEqual(marker, token) ? { token, timeline, endLsn, canStream: true } : null };
+    // A standby receives a timeline only when it has replayed the one before, so its WAL can end in any part of that primary's history.
+    for (const { token, timeline, forkLsn } of chainOf(state(), pointedAt).promotions) {
+      if (timeline === null || forkLsn === null || compareMarkers(marker, token) > 0) return null;
+      const found = await postmaster.findReceivedWal(
+        timeline,
+        laterLsn(seen.replayLsn ?? forkLsn, forkLsn),
+        receivedLsn,
+      );
+      if (this.#mayWalChange || !tokensEqual(record.pointedAt, pointedAt)) return null;
+      if (found === null) continue;
+      const { endLsn, damagedUpTo } = found;
+      // If the files are damaged after `endLsn`, the bound must still cover all that this node may have confirmed.
+      const end = damagedUpTo === null ? { token, lsn: endLsn } : { token: pointedAt, lsn: damagedUpTo };
+      // Offer the WAL only if the marker proves whose it is, because two promotions can have the same timeline number.
+      const offer = tokensEqual(marker, token) ? ({ token, timeline, endLsn, canStream: true } as const) : null;
+      return { bound: { election, timeline, ...end }, offer };
+    }
+    return null;
   }
 }
 

@@ -6,15 +6,14 @@
 import type { Millis, NodeId } from "../../raft/types.js";
 import { hasSet } from "../durability/rules.js";
 import type { LeaderInput } from "../failover/decisions.js";
-import { type Election, elect } from "../failover/election.js";
-import type { Recruit } from "../failover/positions.js";
+import { type Election, elect } from "../failover/election/elect.js";
 import { stateFeatures } from "../features.js";
 import type { Gossip } from "../peers/gossip.js";
 import type { Heard, HeardGossip } from "../peers/heard.js";
 import type { ControlState } from "../state/control-state.js";
 import { emptyControlState } from "../state/control-state.js";
 import type { Member } from "../state/member.js";
-import type { Report } from "../state/promotion.js";
+import type { Recruit, Report } from "../state/promotion.js";
 import { formatLsn, parseLsn } from "../values/lsn.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
 import { healthyPrimary } from "../view/progress.js";

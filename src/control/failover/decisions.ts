@@ -5,7 +5,7 @@
  */
 
 import type { ConfChange, LogIndex, Millis, NodeId, Term } from "../../raft/types.js";
-import type { WalOffer } from "../peers/gossip.js";
+import type { Reached, WalOffer } from "../peers/gossip.js";
 import type { HeardGossip } from "../peers/heard.js";
 import type { ControlState } from "../state/control-state.js";
 import type { SyncList } from "../state/durability.js";
@@ -93,6 +93,8 @@ export interface NodeInput {
    * that the promoted server has exited. `ledForMs` is how long this node has had a leader without interruption.
    */
   readonly promotedElsewhere?: { readonly ledForMs: Millis } | null;
+  /** The furthest position that this node is known to have had on its disk. */
+  readonly reached?: Reached | undefined;
   /** An operator wants this standby re-cloned from its primary. */
   readonly isRecloneAsked?: boolean;
   /** The volume that this node lacks, if that rules out its promotion. */

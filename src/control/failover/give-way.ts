@@ -6,7 +6,7 @@ import type { Millis, NodeId } from "../../raft/types.js";
 import { majorityOf, nodeName, unopenedPromotions } from "../state/queries.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { holderWaitMs } from "./lease.js";
-import { heardWithin, isActive } from "./positions.js";
+import { heardWithin, isActive } from "./presence.js";
 import { longStall, whyCommitsWait } from "./quorum/set-change.js";
 
 type Transfer = Extract<LeaderAction, { type: "transfer" }>;

@@ -7,7 +7,7 @@ import type { Member } from "../state/member.js";
 import { failsToFollow, findsPortClosed } from "../values/node-facts.js";
 import { byOrder } from "../values/order.js";
 import type { LeaderInput } from "./decisions.js";
-import { heardWithin } from "./positions.js";
+import { heardWithin } from "./presence.js";
 
 type Input = Pick<LeaderInput, "state" | "gossip" | "now">;
 

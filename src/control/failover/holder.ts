@@ -18,10 +18,9 @@ import {
 } from "../state/queries.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
-import { plannedLimitMs } from "./election.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
-import { electors, heardWithin, isActive, isRejoining, onlyVotes } from "./positions.js";
-import { isStillReplaying } from "./wal-bound.js";
+import { electors, heardWithin, isActive, isRejoining, isStillReplaying, onlyVotes } from "./presence.js";
+import { plannedLimitMs } from "./switchover.js";
 
 /** True if another node can be promoted. A failover that cannot finish would only stop the old primary. */
 export function hasAlternative(input: LeaderInput): boolean {

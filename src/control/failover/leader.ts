@@ -22,7 +22,7 @@ import {
   unclaimedPermit,
 } from "../state/queries.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
-import { elect, plannedLimitMs } from "./election.js";
+import { elect } from "./election/elect.js";
 import { giveWay, giveWayAfterAttempts, isWorseConnected } from "./give-way.js";
 import {
   hasAlternative,
@@ -46,6 +46,7 @@ import { isInterim, returnToPreferredSite } from "./sites/preference.js";
 import { electStandbyLeader, whyNoStandbyLeader } from "./standby-leader.js";
 import { replacementOfStranded } from "./stranded.js";
 import { postponesQuorumMode, surrenderVote } from "./surrendered-vote.js";
+import { plannedLimitMs } from "./switchover.js";
 import { replacementOfUnreachable } from "./unreachable.js";
 import { membershipChange } from "./voters.js";
 import { whyNotElected, whyNotOpen, whyPrimaryIsAwaited } from "./waits.js";

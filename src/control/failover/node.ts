@@ -20,6 +20,7 @@ import { confirmsCommits } from "../membership/delay.js";
 import type { ControlState } from "../state/control-state.js";
 import type { SyncList } from "../state/durability.js";
 import type { Member } from "../state/member.js";
+import type { Recruit } from "../state/promotion.js";
 import {
   currentHolder,
   isElectable,
@@ -35,9 +36,15 @@ import type { Token } from "../values/token.js";
 import { compareTokens, formatToken, tokensEqual } from "../values/token.js";
 import type { NodeAction, NodeInput } from "./decisions.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
-import { type Branch, judgeLineage, overshot, sharedTimeline, sharesPromotion } from "./lineage/lineage.js";
+import {
+  afterLostWal,
+  type Branch,
+  judgeLineage,
+  overshot,
+  sharedTimeline,
+  sharesPromotion,
+} from "./lineage/lineage.js";
 import { claimLoss } from "./lineage/loss.js";
-import type { Recruit } from "./positions.js";
 import { judgeStandby, stuckMs } from "./repair.js";
 import { takingWal } from "./wal-handover.js";
 
@@ -356,7 +363,7 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
     timeline: server.timeline,
   };
   const loss = claimLoss(state, token, input.selfId, branch);
-  const verdict = judgeLineage(state, token, branch);
+  const verdict = (isReplayed && afterLostWal(state, branch, input.reached)) || judgeLineage(state, token, branch);
   // Rewind a delayed standby at once if it is already past the switch point. Waiting for its replay would keep
   // nothing, because the rewind brings it to the primary's present anyway.
   const needsRewind = isHeld && loss === null && verdict.kind === "rewind" && overshot(state, token, branch) !== null;

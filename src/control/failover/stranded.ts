@@ -14,7 +14,7 @@ import { failsToFollow } from "../values/node-facts.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
 import { compareHandicaps, handicapOf, ownHandicapOf } from "./handicap.js";
-import { electors, heardWithin, isActive, onlyVotes } from "./positions.js";
+import { electors, heardWithin, isActive, onlyVotes } from "./presence.js";
 import { quorumPolicy, strongestSet } from "./quorum/sync-set.js";
 
 /**

@@ -4,7 +4,7 @@ import { canSync, hasSet } from "../durability/rules.js";
 import type { ControlState } from "../state/control-state.js";
 import { currentHolder, isReleased, majorityOf, memberById, nodeName } from "../state/queries.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
-import { heardWithin, isActive } from "./positions.js";
+import { heardWithin, isActive } from "./presence.js";
 
 /**
  * True if the node gives up its vote when it stops, as one in maintenance does in asynchronous mode. In quorum mode

@@ -60,6 +60,11 @@ function holderGossip({ state, gossip, now }: Omit<SwitchoverInput, "lsn">) {
   return heard !== undefined && now - heard.receivedAtMs <= state.leaseMs ? heard.gossip : undefined;
 }
 
+/** How long a switchover waits for a step, such as the primary's preparation or the target's report. */
+export function plannedLimitMs(leaseMs: Millis): Millis {
+  return Math.max(2 * leaseMs, 10_000);
+}
+
 /** How long the primary waits for a candidate that is missing or behind. */
 export function candidateLimitMs(leaseMs: Millis): Millis {
   return Math.max(leaseMs, 5000);

@@ -16,7 +16,7 @@ import { findsPortClosed } from "../values/node-facts.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
 import { ownHandicapOf } from "./handicap.js";
-import { electors, heardWithin, isActive } from "./positions.js";
+import { electors, heardWithin, isActive } from "./presence.js";
 
 type Input = Pick<LeaderInput, "state" | "gossip" | "now">;
 

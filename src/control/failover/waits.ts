@@ -2,6 +2,7 @@
 
 import type { Millis, NodeId } from "../../raft/types.js";
 import { describeSet, hasSet, neededPositions } from "../durability/rules.js";
+import type { Recruit } from "../state/promotion.js";
 import {
   currentHolder,
   describeUnelectable,
@@ -12,7 +13,7 @@ import {
 } from "../state/queries.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
-import { elect } from "./election.js";
+import { elect } from "./election/elect.js";
 import {
   aliveElectors,
   hasAlternative,
@@ -25,7 +26,7 @@ import {
   retryDelayMs,
 } from "./holder.js";
 import { longestLeaseMs } from "./lease.js";
-import { heardWithin, type Recruit } from "./positions.js";
+import { heardWithin } from "./presence.js";
 import { quorumPolicy } from "./quorum/sync-set.js";
 
 /**

@@ -3,14 +3,13 @@
  * one of them is chosen. During an election, a standby can offer its WAL in the same way. docs/internals/wal-handover.md explains why that is safe.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
-import { replayStallMs } from "../peers/advance.js";
 import type { WalOffer } from "../peers/gossip.js";
-import type { Member } from "../state/member.js";
-import { comparePreference, isElectable, memberById, nodeName } from "../state/queries.js";
-import { compareLsn, lsnDifference } from "../values/lsn.js";
-import { tokensEqual } from "../values/token.js";
+import type { Position } from "../state/promotion.js";
+import { isElectable, memberById, nodeName, promotionOf } from "../state/queries.js";
+import { compareLsn, type Lsn } from "../values/lsn.js";
+import { type Token, tokensEqual } from "../values/token.js";
 import type { LeaderInput, NodeAction, NodeInput } from "./decisions.js";
-import { type Candidate, dataVoters, hasReached, heardWithin, positionsOf, type Recruit } from "./positions.js";
+import { heardWithin } from "./presence.js";
 
 /** The last primary's offer, or null. */
 export function walOfferOf({ state: { lastGranted }, gossip }: Pick<LeaderInput, "state" | "gossip">): WalOffer | null {
@@ -69,50 +68,37 @@ export function walHandoverTimeoutMs(leaseMs: Millis): Millis {
   return Math.min(leaseMs / 10, 300);
 }
 
-/**
- * Says why the election waits briefly for the handover, or returns null. If the chosen node has all offered WAL, the old
- * primary needs no rewind. If a preferred node has it too, that node wins.
- */
-export function whyWalHandoverIsAwaited(input: LeaderInput, recruit: Recruit, chosen: Candidate): string | null {
-  const { state, now, phaseSinceMs, roundTripMs = 0 } = input;
-  const offer = walOfferOf(input);
-  if (offer === null || recruit.allowDataLoss) return null;
-  if (now - phaseSinceMs >= walHandoverTimeoutMs(state.leaseMs) + 2 * roundTripMs) return null;
-  const matters = ({ member }: Candidate) =>
-    member.id === chosen.member.id ||
-    member.id === recruit.target ||
-    (isElectable(member) && comparePreference(state, member, chosen.member) < 0);
-  const behind = positionsOf(input, dataVoters(input)).find(
-    (candidate) => matters(candidate) && lacks(candidate, offer),
-  );
-  return behind === undefined ? null : `waiting a moment for ${behind.member.name} to fetch the last primary's WAL`;
+/** Whether the offer continues this position. */
+export function lacks({ token, lsn }: Position, offer: WalOffer): boolean {
+  return tokensEqual(token, offer.token) && compareLsn(lsn, offer.endLsn) < 0;
+}
+
+/** Where the last primary has reported that its acknowledged commits end, or null. It may have made more since. */
+export function lastCommitOf({ state: { lastGranted }, gossip }: Pick<LeaderInput, "state" | "gossip">): Lsn | null {
+  const reported = lastGranted === null ? undefined : gossip.get(lastGranted.holder)?.gossip.lastCommit;
+  return reported !== undefined && tokensEqual(reported.token, lastGranted?.token ?? null) ? reported.lsn : null;
 }
 
 /**
- * Says which of `members` is still replaying more than `leastBytes` of handed WAL beyond the chosen position, or returns
- * null. Fetching can run far ahead of replay, and only replayed positions are reported.
+ * Returns the position from which the last primary scans its WAL for commits that no standby has: the highest replay
+ * position of a promotable standby on the history of `token`. Returns null if there is no such standby.
+ *
+ * A receive position would not do. It can lie inside a record, and the standby may later report a lower position.
  */
-export function whyReplayIsAwaited(
-  { state, gossip, now }: LeaderInput,
-  chosen: Candidate,
-  members: readonly Member[],
-  leastBytes: number,
-): string | null {
-  const replaying = members.find(({ id }) => {
-    const advance = gossip.get(id)?.advance;
-    if (advance === undefined || advance.atMs === null || now - advance.atMs > replayStallMs) return false;
-    const isLastPrimarys = tokensEqual(advance.token, state.lastGranted?.token ?? null);
-    return isLastPrimarys && lsnDifference(advance.handedLsn, chosen.report.lsn) > leastBytes;
+export function unreplicatedFrom(
+  { state, gossip }: Pick<LeaderInput, "state" | "gossip">,
+  selfId: NodeId,
+  token: Token,
+): { readonly timeline: number; readonly lsn: Lsn } | null {
+  const timeline = promotionOf(state, token)?.timeline ?? null;
+  const positions = state.members.flatMap((member) => {
+    const reported = gossip.get(member.id)?.gossip;
+    if (member.id === selfId || !isElectable(member) || reported?.role !== "standby") return [];
+    return tokensEqual(reported.token, token) && reported.timeline === timeline ? [reported.replayLsn] : [];
   });
-  return replaying === undefined ? null : `waiting for ${replaying.name} to replay the last primary's WAL`;
-}
-
-/** True if the node has all WAL that the last primary ever wrote. */
-export function hasFinalOffer(input: LeaderInput, { report }: Candidate): boolean {
-  const offer = walOfferOf(input);
-  return offer?.isFinal === true && report.timeline === offer.timeline && hasReached(report, offer.token, offer.endLsn);
-}
-
-function lacks({ report }: Candidate, { token, endLsn }: WalOffer): boolean {
-  return tokensEqual(report.token, token) && compareLsn(report.lsn, endLsn) < 0;
+  const lsn = positions
+    .filter((position) => position !== null)
+    .sort(compareLsn)
+    .at(-1);
+  return timeline === null || lsn === undefined ? null : { timeline, lsn };
 }

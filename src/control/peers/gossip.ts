@@ -28,9 +28,9 @@ export interface ForeignSlot {
   readonly isIdle: boolean;
 }
 
-/** A position that a standby has reported. */
+/** A position up to which a node has reported WAL on its disk. */
 export interface Reached {
-  /** The token of the last marker that the standby had replayed. */
+  /** The token of the last marker that the node had replayed or written. */
   readonly token: Token;
   readonly timeline: number;
   readonly lsn: Lsn;
@@ -93,6 +93,8 @@ export interface CoreGossip {
   readonly writeLsn: Lsn | null;
   /** From a primary: where its last commit ends, which may be past `writeLsn`. Absent before 0.5.0. */
   readonly commitLsn?: Lsn;
+  /** Present if the primary's disk has the WAL up to `commitLsn`. Absent before 0.10.0. */
+  readonly isCommitFlushed?: true;
   /** The start of the oldest WAL that this server retains. */
   readonly oldestLsn?: Lsn | null;
   /** Token of the last marker replayed or written. */
@@ -133,7 +135,7 @@ export interface CoreGossip {
   readonly failoverDelayMs?: Millis;
   /** How long an election waits for this node's server if only it may have some commits. Absent before 0.4.0. */
   readonly crashWaitMs?: Millis;
-  /** From the last primary while it has no lease: no commit that it acknowledged under `token` ends after `lsn`. */
+  /** From the last primary while it has no lease: its WAL files hold no commit under `token` that ends after `lsn`. */
   readonly lastCommit?: {
     readonly token: Token;
     readonly lsn: Lsn;

@@ -96,12 +96,12 @@ function lacksWal({ role, token, receiveLsn }: Gossip, all: HeardGossip): boolea
 }
 
 /**
- * The position that a standby has reached, for detecting a rolled-back disk. A standby replays only WAL that is on
- * disk, so its position never regresses unless the disk is restored.
+ * The end of a record that is on the node's disk, for detecting a disk that loses WAL or is restored. A standby replays only
+ * WAL that is on disk. A primary's flush position would not do, because it can lie inside a record that a crash leaves incomplete.
  */
-function reachedBy({ role, token, timeline, replayLsn }: Gossip): Reached | undefined {
-  if (role !== "standby" || token === null || timeline === null || replayLsn === null) return undefined;
-  return { token, timeline, lsn: replayLsn };
+function reachedBy({ role, token, timeline, replayLsn, commitLsn, isCommitFlushed }: Gossip): Reached | undefined {
+  const lsn = role === "standby" ? replayLsn : role === "primary" && isCommitFlushed ? commitLsn : null;
+  return token === null || timeline === null || !lsn ? undefined : { token, timeline, lsn };
 }
 
 /** Returns the later report, unless it is behind the earlier one. */

@@ -84,7 +84,7 @@ export type Report =
       readonly followedSinceStart: boolean;
       /** The newest position of the primary that this node has heard of, for the lag limit. */
       readonly lastPrimaryLsn: Lsn | null;
-      /** This node was primary under the replaced token and still has everything it acknowledged. */
+      /** This node was the primary under the replaced token. Only a leader of 0.9.0 reads this. */
       readonly wasHolder: boolean;
       /** This node may have confirmed WAL up to here, but it is damaged after `lsn`. Absent before 0.5.0. */
       readonly damagedUpTo?: Lsn;
@@ -97,3 +97,6 @@ export type Report =
    */
   | { readonly kind: "rejoining" }
   | { readonly kind: "unable"; readonly why: string };
+
+export type Recruit = Extract<Phase, { kind: "recruit" }>;
+export type Position = Extract<Report, { kind: "position" }>;

@@ -6,7 +6,7 @@ import { compareTokens, formatToken, tokensEqual } from "../values/token.js";
 import type { ControlState } from "./control-state.js";
 import type { Member } from "./member.js";
 import type { RestartPermit } from "./planned.js";
-import type { Promotion } from "./promotion.js";
+import type { Promotion, Recruit } from "./promotion.js";
 import type { Tags } from "./tags.js";
 
 /** How many promotions the state remembers. */
@@ -130,4 +130,9 @@ export function successorOf(
 /** Returns the current token's permit if it has not been claimed, which proves that the holder's server accepts no writes. */
 export function unclaimedPermit({ restartPermit, current }: ControlState): RestartPermit | null {
   return restartPermit?.claim === null && tokensEqual(restartPermit.token, current) ? restartPermit : null;
+}
+
+/** True if the election may choose only the old primary, because that was restarted while automatic failover is paused. */
+export function isForHolderOnly({ paused }: ControlState, { reason, target }: Recruit): boolean {
+  return paused && reason === "released" && target !== null;
 }

@@ -33,6 +33,12 @@ export function compareTokens(a: Token, b: Token): number {
   return a.term !== b.term ? a.term - b.term : a.index - b.index;
 }
 
+/** Like `compareTokens`, for the last markers of two nodes. A node without a marker sorts first. */
+export function compareMarkers(a: Token | null, b: Token | null): number {
+  if (a === null || b === null) return Number(a !== null) - Number(b !== null);
+  return compareTokens(a, b);
+}
+
 /** Null stands for "no token" and equals only null. */
 export function tokensEqual(a: Token | null, b: Token | null): boolean {
   if (a === null || b === null) return a === b;

@@ -6,7 +6,7 @@ import { compareLsn, formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { ServerError } from "../errors.js";
 import { type ControlFileDetails, pollControlFile } from "../formats/control-file.js";
 import { Pages, scanRecords } from "../formats/record-scan.js";
-import { timelineOf } from "../formats/wal-chain.js";
+import { isSegmentName, timelineOf } from "../formats/wal-chain.js";
 import { endsInsideRecord } from "./damaged-wal.js";
 
 /** The most WAL to scan for commits. A standby that lacks more than this almost certainly lacks a commit. */
@@ -44,6 +44,7 @@ export interface ReceivedWal {
  * Finds where a standby's replay will end, without waiting for it.
  * @param from a position on `timeline` that the standby has
  * @param receivedLsn how far the server has received WAL since its start, if that is known
+ * @returns null if the standby has no segment of `timeline` yet
  * @throws ServerError if the WAL cannot be read, or continues on a later timeline
  */
 export async function findReceivedWal(
@@ -51,10 +52,11 @@ export async function findReceivedWal(
   timeline: number,
   from: Lsn,
   receivedLsn: Lsn | null,
-): Promise<ReceivedWal> {
+): Promise<ReceivedWal | null> {
   const directory = join(pgdata, "pg_wal");
-  if ((await readdir(directory)).some((name) => timelineOf(name) > timeline))
-    throw new ServerError("SERVER_STATE", `this server already knows of a timeline after ${timeline}`);
+  const newest = (await readdir(directory)).filter(isSegmentName).reduce((a, name) => Math.max(a, timelineOf(name)), 0);
+  if (newest > timeline) throw new ServerError("SERVER_STATE", `this server has WAL of a timeline after ${timeline}`);
+  if (newest < timeline) return null;
   const { control, end } = await scanEnd(pgdata, timeline, parseLsn(from));
   const endLsn = formatLsn(later(end, parseLsn(from)));
   const isSound =

@@ -1,9 +1,12 @@
 // Finding the last commit and the last complete record in the WAL files.
 // @postgres 13 18 19
 import assert from "node:assert/strict";
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { after, before, it } from "node:test";
 import { compareLsn, formatLsn, parseLsn } from "../../../src/control/values/lsn.js";
 import { readControlFile } from "../../../src/postgres/formats/control-file.js";
+import { timelineName } from "../../../src/postgres/formats/wal-chain.js";
 import { findReceivedWal, findWalEnd } from "../../../src/postgres/wal/wal-end.js";
 import { type ControlledServer, ServerGroup } from "./servers.js";
 
@@ -153,9 +156,16 @@ it("the received WAL ends with the last record, and counts as damaged if more wa
   const end = await flushed();
   const { timeline } = readControlFile(server.pgdata);
   const sound = await findReceivedWal(server.pgdata, timeline, from, end);
+  assert(sound);
   assert(compareLsn(sound.endLsn, end) >= 0, `${sound.endLsn} is before ${end}`);
   assert.equal(sound.damagedUpTo, null);
   const confirmed = formatLsn(parseLsn(end) + 100_000n);
-  assert.equal((await findReceivedWal(server.pgdata, timeline, from, confirmed)).damagedUpTo, confirmed);
-  await assert.rejects(findReceivedWal(server.pgdata, timeline - 1, from, end), /already knows of a timeline after/);
+  assert.equal((await findReceivedWal(server.pgdata, timeline, from, confirmed))?.damagedUpTo, confirmed);
+  await assert.rejects(findReceivedWal(server.pgdata, timeline - 1, from, end), /has WAL of a timeline after/);
+  // A standby learns of a timeline from its history file, long before it has replayed enough to receive any of it.
+  const history = join(server.pgdata, "pg_wal", `${timelineName(timeline + 1)}.history`);
+  writeFileSync(history, "");
+  assert.equal(await findReceivedWal(server.pgdata, timeline + 1, from, end), null);
+  assert.equal((await findReceivedWal(server.pgdata, timeline, from, end))?.damagedUpTo, null);
+  rmSync(history);
 });

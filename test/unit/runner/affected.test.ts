@@ -75,7 +75,7 @@ test("every subject names tests that exist", () => {
   );
 });
 
-const election = "src/control/failover/election.ts";
+const election = "src/control/failover/election/elect.ts";
 
 for (const [changed, expected] of [
   [
@@ -118,7 +118,7 @@ for (const [changed, expected] of [
 
 test("a change of the election runs its unit tests, and says that the simulator's batch was left out", () => {
   const { chosen, leftOut } = selectTests([election], real);
-  assert(chosen.includes("test/unit/control/failover/quorum-election.test.ts"));
+  assert(chosen.includes("test/unit/control/failover/election/quorum.test.ts"));
   assert(leftOut.includes("test/unit/simulation/batch.test.ts"));
 });
 

@@ -9,6 +9,8 @@
  * Enforces invariant diverged-never-follows.
  */
 
+import type { Reached } from "../../peers/gossip.js";
+import { isBehind } from "../../peers/heard.js";
 import type { ControlState } from "../../state/control-state.js";
 import type { Promotion } from "../../state/promotion.js";
 import { promotionOf } from "../../state/queries.js";
@@ -201,6 +203,32 @@ function judgeUnmarked(state: ControlState, targetChain: Chain, branch: Branch):
   }
   if (isTarget && !hasPassed(only, branch.replayLsn) && branch.timeline !== only.timeline) return { kind: "follow" };
   return reclone("this node carries no marker that tells which history its data belongs to");
+}
+
+/**
+ * Re-clones a former primary whose disk has lost the end of its own WAL, or returns null. Its data files may contain changes
+ * from that WAL, which neither replay nor pg_rewind would find.
+ * @param branch with replay finished
+ * @param reached the furthest position that the node is known to have had
+ */
+export function afterLostWal(state: ControlState, branch: Branch, reached: Reached | undefined): LineageVerdict | null {
+  const { marker: token, promotedUnder, timeline, replayLsn: lsn } = branch;
+  if (lsn === null || promotedUnder === null || !tokensEqual(newestOf(branch), promotedUnder)) return null;
+  const isBehindItself = reached !== undefined && isBehind({ token, timeline, lsn }, reached);
+  const isShort = isBehindItself || endsBeforeSuccessor(state, promotedUnder, lsn);
+  return isShort ? reclone(`this node's disk has lost the WAL after ${lsn} that it wrote as the primary`) : null;
+}
+
+/**
+ * Whether the next promotion continued the WAL of `own` from a point after `lsn`. The primary of `own` flushed that WAL
+ * before it sent it, so its disk has lost WAL if it now ends at `lsn`. Later promotions prove nothing, because their switch
+ * points can follow WAL that a failed promotion wrote.
+ */
+export function endsBeforeSuccessor({ promotions }: ControlState, own: Token | null, lsn: Lsn): boolean {
+  const next = promotions.find(({ token }) => own !== null && compareTokens(token, own) > 0);
+  return (
+    next !== undefined && tokensEqual(next.parent, own) && next.forkLsn !== null && compareLsn(lsn, next.forkLsn) < 0
+  );
 }
 
 interface Chain {

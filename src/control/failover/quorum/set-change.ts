@@ -38,8 +38,7 @@ import { formatToken, tokensEqual } from "../../values/token.js";
 import { streamsWithoutConnections } from "../../view/progress.js";
 import type { LeaderAction, LeaderInput } from "../decisions.js";
 import { longestLeaseMs } from "../lease.js";
-import { heardWithin, isActive, onlyVotes } from "../positions.js";
-import { isStillReplaying } from "../wal-bound.js";
+import { heardWithin, isActive, isStillReplaying, onlyVotes } from "../presence.js";
 import { keepsPolicy, quorumPolicy, setDespiteTags, strongestSet } from "./sync-set.js";
 
 /** A standby within one WAL segment of the primary's write position has caught up. */

@@ -16,7 +16,7 @@ import type { Member } from "../../state/member.js";
 import { inOtherSites, type QuorumPolicy } from "../../state/policy.js";
 import { currentHolder, memberById } from "../../state/queries.js";
 import type { LeaderInput } from "../decisions.js";
-import { heardWithin, positionOf } from "../positions.js";
+import { hasReportedPosition, heardWithin } from "../presence.js";
 
 export function quorumPolicy(state: ControlState): QuorumPolicy | undefined {
   return state.config?.document.quorum;
@@ -78,7 +78,7 @@ export function setForPromotion(input: LeaderInput, chosen: Member): SyncSet | u
   const { state } = input;
   const policy = quorumPolicy(state);
   if (!hasSet(state.durability) || policy?.second_site === undefined) return undefined;
-  const isAlive = ({ id }: Member) => positionOf(input, id) !== null || heardWithin(input, id, state.leaseMs / 2);
+  const isAlive = ({ id }: Member) => hasReportedPosition(input, id) || heardWithin(input, id, state.leaseMs / 2);
   const standbys = state.members.filter((member) => member !== chosen && canSync(member));
   const set = strongestSet(policy, chosen, standbys.filter(isAlive), input.raft.voters);
   if (set !== null && set.acks > 0) return set;

@@ -8,11 +8,12 @@ import type { NodeId } from "../../../raft/types.js";
 import { hasSet } from "../../durability/rules.js";
 import { conflictOf } from "../../operations/conflict.js";
 import type { Member } from "../../state/member.js";
+import type { Recruit } from "../../state/promotion.js";
 import { byPreference, isElectable, isInPreferredSite, promotionOf, unopenedPromotions } from "../../state/queries.js";
 import { tokensEqual } from "../../values/token.js";
 import type { LeaderAction, LeaderInput } from "../decisions.js";
 import { needsConsent } from "../handicap.js";
-import { positionOf, type Recruit } from "../positions.js";
+import { hasReportedPosition } from "../presence.js";
 import { hasCaughtUp } from "../quorum/set-change.js";
 
 /**
@@ -26,7 +27,7 @@ export function isInterim(input: LeaderInput, { target, reason }: Recruit, chose
   // Ignore preferred nodes whose promotion has just failed. The role could otherwise go back and forth for as long as
   // the cause lasts.
   const hasFailed = (id: NodeId) => unopenedPromotions(input.state).some(({ holder }) => holder === id);
-  return preferredNodes(input).some(({ id }) => positionOf(input, id) !== null && !hasFailed(id));
+  return preferredNodes(input).some(({ id }) => hasReportedPosition(input, id) && !hasFailed(id));
 }
 
 /**

@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WalBoundReporter } from "../../../../src/agent/failover/wal-bound.js";
-import type { Position } from "../../../../src/control/failover/positions.js";
-import type { FailoverReason } from "../../../../src/control/state/promotion.js";
+import type { FailoverReason, Position } from "../../../../src/control/state/promotion.js";
 import { formatToken, type Token, tokensEqual } from "../../../../src/control/values/token.js";
 import type { ReceivedWal } from "../../../../src/postgres/wal/wal-end.js";
 import type { NodeState } from "../../../../src/storage/types.js";
@@ -15,6 +14,7 @@ class Standby extends ScriptedNode {
   readonly first: Token;
   readonly reporter: WalBoundReporter;
   files: ReceivedWal = { endLsn: "0/900", damagedUpTo: null };
+  newestTimeline = 2;
   reported: { token: Token; position: Position } | null = null;
   hasOpened = false;
   missingVolume: string | null = null;
@@ -26,7 +26,7 @@ class Standby extends ScriptedNode {
     this.reporter = new WalBoundReporter({
       ...this.context,
       server: {},
-      postmaster: { findReceivedWal: async () => this.files },
+      postmaster: { findReceivedWal: async (timeline) => (timeline > this.newestTimeline ? null : this.files) },
       network: { isAuthenticated: () => true },
       lease: { mayHaveOpened: () => this.hasOpened },
       record: this.record,
@@ -90,6 +90,35 @@ test("WAL is not offered before the marker proves whose it is", async () => {
   node.seen = { ...node.seen, markerToken: null };
   node.begin();
   assert.deepEqual(await node.after(200), ["0/900", undefined]);
+});
+
+/** The standby follows the next primary, whose timeline 3 begins at 0/A00, but has files of timeline 2 only. */
+function behindSwitch(): Standby & { readonly second: Token } {
+  const cluster = quorumCluster();
+  const second = cluster.failover(3, cluster.first, 3, "0/A00");
+  const node = new Standby({ pointedAt: formatToken(second) }, cluster);
+  node.begin();
+  return Object.assign(node, { second });
+}
+
+test("a standby whose backlog is on an earlier timeline gives its bound there, and offers that WAL", async () => {
+  const node = behindSwitch();
+  assert.deepEqual(await node.after(200), ["0/900", "0/900"]);
+  const { walBound, standbyOffer } = node.reporter.gossip();
+  assert.deepEqual([walBound?.token, standbyOffer?.offer.timeline], [node.first, 2]);
+});
+
+test("WAL that is missing after an earlier timeline counts as the newest primary's", async () => {
+  const node = behindSwitch();
+  node.files = { endLsn: "0/900", damagedUpTo: "0/B00" };
+  assert.deepEqual(await node.after(200), ["0/B00", "0/900"]);
+  assert.deepEqual(node.reporter.gossip().walBound?.token, node.second);
+});
+
+test("a standby that has no files of the timeline that it has replayed has no bound", async () => {
+  const node = behindSwitch();
+  node.seen = { ...node.seen, markerToken: node.second };
+  assert.deepEqual(await node.after(200), nothing);
 });
 
 const disqualified: Record<string, () => Standby> = {

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { LeaderInput } from "../../../../src/control/failover/decisions.js";
-import { elect } from "../../../../src/control/failover/election.js";
+import { elect } from "../../../../src/control/failover/election/elect.js";
 import { checkLagLimit, lagLimits } from "../../../../src/control/failover/lag.js";
-import type { Recruit } from "../../../../src/control/failover/positions.js";
 import { ageOfMissing } from "../../../../src/control/peers/commit-history.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { type Heard, hear } from "../../../../src/control/peers/heard.js";
+import type { Recruit } from "../../../../src/control/state/promotion.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { gossip, leaderInput, position, quorumCluster, steadyCluster } from "../fixtures.js";
 

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { withOrigin } from "../../../../src/control/failover/election.js";
-import type { Position } from "../../../../src/control/failover/positions.js";
+import { withOrigin } from "../../../../src/control/failover/election/ballot.js";
 import { onlyResemblesOrigin, ownMarker } from "../../../../src/control/standby/origin.js";
+import type { Position } from "../../../../src/control/state/promotion.js";
 import { type Cluster, position, steadyCluster } from "../fixtures.js";
 import { current, promoted, standbyCluster, upstream } from "./builders.js";
 

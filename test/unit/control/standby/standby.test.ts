@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
-import { withOrigin } from "../../../../src/control/failover/election.js";
+import { withOrigin } from "../../../../src/control/failover/election/ballot.js";
+import type { Candidate } from "../../../../src/control/failover/election/evidence.js";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
 import { decideNode } from "../../../../src/control/failover/node.js";
-import type { Candidate, Position, Recruit } from "../../../../src/control/failover/positions.js";
 import { defaultCandidate } from "../../../../src/control/failover/standby-leader.js";
 import type { Heard } from "../../../../src/control/peers/heard.js";
 import { commonPoints, type WalHistory } from "../../../../src/control/standby/history.js";
@@ -19,6 +19,7 @@ import {
   whyNoSource,
 } from "../../../../src/control/standby/upstream.js";
 import { judgeHistory } from "../../../../src/control/standby/verdict.js";
+import type { Position, Recruit } from "../../../../src/control/state/promotion.js";
 import type { HandedOver } from "../../../../src/control/state/standby.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { compareTokens } from "../../../../src/control/values/token.js";

@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Recruit } from "../../../../../src/control/failover/positions.js";
 import { isInterim, returnToPreferredSite } from "../../../../../src/control/failover/sites/preference.js";
-import type { Report } from "../../../../../src/control/state/promotion.js";
+import type { Recruit, Report } from "../../../../../src/control/state/promotion.js";
 import { type Finding, warning } from "../../../../../src/control/values/findings.js";
 import {
   beginSet,

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Token } from "../../../../src/control/values/token.js";
-import { newMember, position, quorumCluster, steadyCluster } from "../fixtures.js";
-import { down, elect, heard, release, retag } from "../leader-fixtures.js";
+import type { Token } from "../../../../../src/control/values/token.js";
+import { newMember, position, quorumCluster, steadyCluster } from "../../fixtures.js";
+import { down, elect, heard, release, retag } from "../../leader-fixtures.js";
 
 const restarted = (token: Token) => {
   const report = position({ token, followedSinceStart: false });
@@ -86,4 +86,13 @@ test("after a clean shutdown, only the node that would win a tie is promoted wit
     assert.equal(alone(favorite), `promote ${favorite}`);
     assert.match(alone(other), /waiting a moment for/);
   }
+});
+
+test("the leader allows distant standbys a round trip to report their positions", () => {
+  const cluster = steadyCluster(["a", "b", "c", "w1", "w2"]);
+  cluster.begin();
+  const after = (ms: number, roundTripMs: number) =>
+    elect(cluster, { 1: down, 2: position({ token: cluster.first }) }, { firstReportMs: 100_000 - ms, roundTripMs });
+  assert.deepEqual([after(260, 0), after(350, 250)], ["promote 2", "promote 2"]);
+  assert.match(after(260, 250), /waiting a moment for c$/);
 });

@@ -1,25 +1,28 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { hasEveryCommit } from "../../../../src/control/failover/completeness.js";
+import { admit } from "../../../../../src/control/failover/election/admit.js";
+import { candidatesAmong, comparePoints, type Point } from "../../../../../src/control/failover/election/evidence.js";
+import { hasEveryCommit } from "../../../../../src/control/failover/election/suffice.js";
+import { dataVoters } from "../../../../../src/control/failover/presence.js";
+import type { Position, Report } from "../../../../../src/control/state/promotion.js";
+import type { Token } from "../../../../../src/control/values/token.js";
 import {
-  type Candidate,
-  comparePositions,
-  dataVoters,
-  type Position,
-  positionOf,
-  positionsOf,
-  provenReport,
-} from "../../../../src/control/failover/positions.js";
-import type { Report } from "../../../../src/control/state/promotion.js";
-import type { Token } from "../../../../src/control/values/token.js";
-import { beginSet, type Cluster, leaderInput, position, quorumCluster, settleSet, steadyCluster } from "../fixtures.js";
-import { type Change, grantTo, heard, release, reports } from "../leader-fixtures.js";
+  beginSet,
+  type Cluster,
+  leaderInput,
+  position,
+  quorumCluster,
+  settleSet,
+  steadyCluster,
+} from "../../fixtures.js";
+import { type Change, grantTo, heard, release, reports } from "../../leader-fixtures.js";
 
 const at = (token: Token | null, lsn: string) => position({ token, lsn }) as Position;
 
 function reported({ state }: Cluster, given: Record<number, Report>, change: Change = {}) {
   const input = leaderInput(state, { reports: reports(given), ...change });
-  return { input, found: positionsOf(input, state.members) };
+  const admitted = admit(input);
+  return { admitted, found: candidatesAmong(admitted, state.members) };
 }
 
 test("the data voters exclude learners and witnesses, and include the outgoing voters of a joint configuration", () => {
@@ -33,7 +36,7 @@ test("a position without a marker sorts before any with one, and by LSN among it
   const token = { term: 1, index: 5 };
   const ascending = [at(null, "0/100"), at(null, "9/0"), at(token, "0/100"), at(token, "0/200")];
   for (const [i, a] of ascending.entries()) {
-    for (const [j, b] of ascending.entries()) assert.equal(Math.sign(comparePositions(a, b)), Math.sign(i - j));
+    for (const [j, b] of ascending.entries()) assert.equal(Math.sign(comparePoints(a, b)), Math.sign(i - j));
   }
 });
 
@@ -41,8 +44,8 @@ test("an earlier primary's shutdown checkpoint proves nothing about its successo
   const cluster = quorumCluster();
   release(cluster, "0/300");
   const isComplete = () => {
-    const { input, found } = reported(cluster, { 3: at(cluster.first, "0/300") });
-    return hasEveryCommit(input, found[0] as Candidate);
+    const { admitted, found } = reported(cluster, { 3: at(cluster.first, "0/300") });
+    return hasEveryCommit(admitted, found[0]);
   };
   assert.equal(isComplete(), true);
   cluster.failover(2, cluster.first, 3, "0/300");
@@ -53,16 +56,16 @@ test("an earlier primary's shutdown checkpoint proves nothing about its successo
 test("a standby without a replay position does not put the last primary's disk in doubt", () => {
   const cluster = quorumCluster();
   cluster.begin();
-  const gossip = heard({ 2: { token: cluster.first, replayLsn: null } });
-  const { input, found } = reported(cluster, { 1: at(cluster.first, "0/200") }, { gossip });
-  assert.equal(hasEveryCommit(input, found[0] as Candidate), true);
+  const gossip = heard({ 2: { token: cluster.first, replayLsn: null, receiveLsn: null } });
+  const { admitted, found } = reported(cluster, { 1: at(cluster.first, "0/200") }, { gossip, phaseSinceMs: 0 });
+  assert.equal(hasEveryCommit(admitted, found[0]), true);
 });
 
 /** The position that counts for b, if it is at 0/260 under `token` and neither a nor c has that marker. */
-function provenOfB(cluster: Cluster & { first: Token }, token: Token, change: Change = {}): Position {
-  const [own, other] = [at(token, "0/260"), at(cluster.first, "0/180")];
-  const { input, found } = reported(cluster, { 1: other, 2: own, 3: other }, change);
-  return provenReport(input, found, own);
+function provenOfB(cluster: Cluster & { first: Token }, token: Token, change: Change = {}): Point {
+  const [own, other] = [at(token, "0/260"), at(cluster.first, "0/200")];
+  const [, ofB] = reported(cluster, { 1: other, 2: own, 3: other }, change).found;
+  return { token: ofB?.token ?? null, lsn: ofB?.lsn ?? "" };
 }
 
 test("a marker that no other node has is discounted, unless one of them may have lost it with its disk", () => {
@@ -70,16 +73,16 @@ test("a marker that no other node has is discounted, unless one of them may have
   const token = grantTo(cluster, 2, cluster.first);
   cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/200" });
   cluster.begin();
-  assert.deepEqual(provenOfB(cluster, token), at(cluster.first, "0/200"));
-  const gossip = heard({ 3: { token: cluster.first, replayLsn: "0/200" } });
-  assert.deepEqual(provenOfB(cluster, token, { gossip }), at(token, "0/260"));
+  assert.deepEqual(provenOfB(cluster, token), { token: cluster.first, lsn: "0/200" });
+  const gossip = heard({ 3: { token: cluster.first, replayLsn: "0/240", timeline: 2 } });
+  assert.deepEqual(provenOfB(cluster, token, { gossip }), { token, lsn: "0/260" });
 });
 
 test("a marker counts in full if its switch point is not in the log", () => {
   const cluster = quorumCluster();
   const token = grantTo(cluster, 2, cluster.first);
   cluster.begin();
-  assert.deepEqual(provenOfB(cluster, token), at(token, "0/260"));
+  assert.deepEqual(provenOfB(cluster, token), { token, lsn: "0/260" });
 });
 
 test("a marker counts in full if it was written before the guarantee came into force", () => {
@@ -90,14 +93,14 @@ test("a marker counts in full if it was written before the guarantee came into f
   beginSet(cluster, [1, 2, 3], 1);
   settleSet(cluster, "0/250");
   cluster.begin();
-  assert.deepEqual(provenOfB(cluster, token), at(token, "0/260"));
+  assert.deepEqual(provenOfB(cluster, token), { token, lsn: "0/260" });
 });
 
 test("F9: a position that an older standby only gossips does not count", () => {
   const cluster = steadyCluster();
   cluster.begin();
   const gossip = heard({ 2: { token: cluster.first, endOf: cluster.first } });
-  const lsnOfB = () => positionOf(leaderInput(cluster.state, { gossip }), 2)?.lsn;
+  const lsnOfB = () => reported(cluster, {}, { gossip }).found[0]?.lsn;
   assert.equal(lsnOfB(), undefined);
   release(cluster);
   assert.equal(lsnOfB(), undefined);

@@ -5,16 +5,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { acksFor, neededPositions } from "../../../../src/control/durability/rules.js";
-import type { NodeAction } from "../../../../src/control/failover/decisions.js";
-import { decideLeader } from "../../../../src/control/failover/leader.js";
-import { decideNode } from "../../../../src/control/failover/node.js";
-import type { SyncList } from "../../../../src/control/state/durability.js";
-import type { Report } from "../../../../src/control/state/promotion.js";
-import { formatLsn } from "../../../../src/control/values/lsn.js";
-import type { Token } from "../../../../src/control/values/token.js";
-import { formatToken, ZERO_TOKEN } from "../../../../src/control/values/token.js";
-import { leaderInput, nodeInput, position, steadyCluster } from "../fixtures.js";
+import { acksFor, neededPositions } from "../../../../../src/control/durability/rules.js";
+import type { NodeAction } from "../../../../../src/control/failover/decisions.js";
+import { decideLeader } from "../../../../../src/control/failover/leader.js";
+import { decideNode } from "../../../../../src/control/failover/node.js";
+import type { Gossip } from "../../../../../src/control/peers/gossip.js";
+import type { SyncList } from "../../../../../src/control/state/durability.js";
+import type { Report } from "../../../../../src/control/state/promotion.js";
+import { formatLsn } from "../../../../../src/control/values/lsn.js";
+import type { Token } from "../../../../../src/control/values/token.js";
+import { formatToken, ZERO_TOKEN } from "../../../../../src/control/values/token.js";
+import { leaderInput, nodeInput, position, quorumCluster, steadyCluster } from "../../fixtures.js";
+import { heard } from "../../leader-fixtures.js";
 
 const lsnOf = (number: number) => formatLsn(BigInt(number));
 
@@ -82,6 +84,7 @@ class Model {
   records = 1;
   primary = 1;
   token: Token = this.cluster.first;
+  forkLsn = lsnOf(1);
   isPromoted = true;
   isOpen = true;
   list: SyncList | null = null;
@@ -177,7 +180,7 @@ class Model {
         return;
       case "mark":
         this.writeMarker();
-        cluster.apply({ type: "marked", token: this.token, timeline: cluster.index, forkLsn: "0/1" });
+        cluster.apply({ type: "marked", token: this.token, timeline: cluster.index, forkLsn: this.forkLsn });
         return;
       case "proveSyncList":
         if (this.proof === null) this.append();
@@ -205,7 +208,7 @@ class Model {
   openAtOnce(): void {
     this.writeMarker();
     this.isOpen = true;
-    if (this.cluster.state.phase.kind === "granted") this.cluster.opened(this.cluster.index, "0/1");
+    if (this.cluster.state.phase.kind === "granted") this.cluster.opened(this.cluster.index, this.forkLsn);
   }
 
   mode(mode: "async" | "quorum"): void {
@@ -251,6 +254,7 @@ class Model {
     if (had !== null && cluster.state.durability.target === null) this.reached.cancelled += 1;
     cluster.grant();
     this.primary = action.command.node;
+    this.forkLsn = lsnOf(this.of(this.primary).length);
     this.reached.elections += Number(this.promised.length > 0);
     assert.deepEqual(
       this.of(this.primary).slice(0, this.promised.length),
@@ -274,4 +278,44 @@ test("F1: random set changes, proofs, rewinds and failovers: the chosen node has
   );
   for (const [what, count] of Object.entries(reached))
     assert.ok(count > 20, `only ${count} ${what}: this proves little`);
+});
+
+// Checks invariant quorum-keeps-commits.
+test("whatever the primary's disk has lost and whoever is late, the chosen node has every acknowledged commit", () => {
+  const standby = fc.record({
+    end: fc.integer({ min: 1, max: 6 }),
+    says: fc.constantFrom("position", "bound", "nothing"),
+  });
+  const scenes = fc.record({
+    standbys: fc.array(standby, { minLength: 1, maxLength: 4 }),
+    acks: fc.integer({ min: 1, max: 4 }),
+    primaryEnd: fc.integer({ min: 1, max: 6 }),
+    hasRecovered: fc.boolean(),
+    target: fc.option(fc.integer({ min: 1, max: 2 })),
+  });
+  let promotions = 0;
+  const property = fc.property(scenes, ({ standbys, primaryEnd, hasRecovered, target, ...scene }) => {
+    const acks = Math.min(scene.acks, standbys.length);
+    const cluster = quorumCluster(["a", "b", "c", "d", "e"].slice(0, standbys.length + 1), acks);
+    const { first: token } = cluster;
+    const election = cluster.begin({ reason: "operator", target });
+    const [ends, lsn] = [[primaryEnd, ...standbys.map(({ end }) => end)], lsnOf(primaryEnd)];
+    const walOffer = { token, timeline: 2, endLsn: lsn, isFinal: true } as const;
+    const reports = new Map<number, Report>(hasRecovered ? [[1, position({ token, lsn })]] : []);
+    const gossip: Record<number, Partial<Gossip>> = {
+      1: { role: "stopped", endOf: token, walOffer, lastCommit: { token, lsn } },
+    };
+    for (const [at, { end, says }] of standbys.entries()) {
+      if (says === "position") reports.set(at + 2, position({ token, lsn: lsnOf(end) }));
+      if (says === "bound") gossip[at + 2] = { walBound: { election, token, timeline: 2, lsn: lsnOf(end) } };
+    }
+    const change = { reports, gossip: heard(gossip), mayGrant: { ok: true, why: "" }, firstReportMs: 0 };
+    const action = decideLeader(leaderInput(cluster.state, { ...change, phaseSinceMs: 91_000 }));
+    if (action.type !== "propose" || action.command.type !== "promote") return;
+    promotions += 1;
+    const acknowledged = ends.slice(1).sort((a, b) => b - a)[acks - 1] as number;
+    assert.ok((ends[action.command.node - 1] as number) >= acknowledged);
+  });
+  fc.assert(property, { numRuns: 2000, seed: 7 });
+  assert.ok(promotions > 500, `only ${promotions} promotions: this proves little`);
 });

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decideLeader } from "../../../../src/control/failover/leader.js";
-import { hear } from "../../../../src/control/peers/heard.js";
-import type { CommandBody } from "../../../../src/control/state/entries.js";
-import type { Report } from "../../../../src/control/state/promotion.js";
-import type { Token } from "../../../../src/control/values/token.js";
-import { beginSet, type Cluster, gossip, leaderInput, position, quorumCluster, silent, tags } from "../fixtures.js";
+import { decideLeader } from "../../../../../src/control/failover/leader.js";
+import { hear } from "../../../../../src/control/peers/heard.js";
+import type { CommandBody } from "../../../../../src/control/state/entries.js";
+import type { Report } from "../../../../../src/control/state/promotion.js";
+import type { Token } from "../../../../../src/control/values/token.js";
+import { beginSet, type Cluster, gossip, leaderInput, position, quorumCluster, silent, tags } from "../../fixtures.js";
 
 type Change = Parameters<typeof leaderInput>[1];
 
@@ -67,7 +67,7 @@ test("a last primary with a restored disk is incomplete if others reported more 
   const restored = position({ token, lsn: "0/100", wasHolder: true });
   const heard = new Map([[2, { receivedAtMs: 0, gossip: gossip(2, { token, replayLsn: "0/300" }) }]]);
   const why = elects(cluster, { 1: restored }, { gossip: heard });
-  assert.match(String(why), /need 2 more of a \(its disk was restored to an earlier state\), b, c$/);
+  assert.match(String(why), /need 2 more of a \(its disk has lost WAL or was restored to an earlier state\), b, c$/);
   const b = position({ token, lsn: "0/300" });
   // What a and c acknowledged may be on c alone.
   assert.match(String(elects(cluster, { 1: restored, 2: b })), /need 1 more of a \(.*\), c/);
@@ -82,7 +82,7 @@ test("a standby with a restored disk does not count, since it may have lost ackn
   const heard = new Map([[2, hear(gossip(2, { token, replayLsn: "0/100" }), 2, told, 1)]]);
   const c = position({ token, lsn: "0/90" });
   const electsWith = (b: Report) => elects(cluster, { 2: b, 3: c }, { gossip: heard });
-  assert.match(String(electsWith(position({ token, lsn: "0/100" }))), /need 1 more of a, b \(its disk was restored/);
+  assert.match(String(electsWith(position({ token, lsn: "0/100" }))), /need 1 more of a, b \(its disk has lost WAL/);
   assert.equal(electsWith(position({ token, lsn: "0/300" })), 2, "it has caught up");
   const elsewhere = position({ token, lsn: "0/100", timeline: 3 });
   assert.equal(electsWith(elsewhere), 2, "what it had told of is another history");
@@ -122,11 +122,11 @@ test("an unreplicated marker does not re-elect a node that no standby could foll
   const token = inVain();
   cluster.begin({ reason: "open-timeout" });
   const [b, c] = [position({ token, lsn: "0/260" }), position({ token: first, lsn: "0/200" })];
-  assert.equal(elects(cluster, { 1: position({ token: first, lsn: "0/180" }), 2: b, 3: c }), 3);
+  assert.equal(elects(cluster, { 1: c, 2: b, 3: c }), 1);
   assert.equal(elects(cluster, { 2: b, 3: c }), 2, "a may have it, and have confirmed what b acknowledged");
   const behind = position({ token: first, lsn: "0/180" });
-  assert.equal(elects(cluster, { 1: behind, 2: b, 3: behind }), 2, "what it had before is still the most");
-  assert.equal(elects(cluster, { 1: behind, 2: b, 3: position({ token, lsn: "0/220" }) }), 2, "c has it");
+  assert.equal(elects(cluster, { 1: behind, 2: b, 3: c }), 2, "a has lost WAL, and may have lost the marker too");
+  assert.equal(elects(cluster, { 1: c, 2: b, 3: position({ token, lsn: "0/220" }) }), 2, "c has it");
 });
 
 test("a primary that accepted writes ranks first by its marker, even if others have since lost it", () => {
@@ -265,17 +265,17 @@ test("no node is promoted while a pending entry may withdraw the acceptance of d
   assert.equal(elects(cluster, given, { raft: { applied: 51, lastIndex: 51 } }), 3);
 });
 
-test("after all nodes restart, the election waits for the last primary for the failover delay, and at most 3 s", () => {
+test("after all nodes restart, the election waits for the last primary for 10 s", () => {
   const cluster = quorumCluster();
   const token = cluster.first;
   cluster.begin();
   const restarted = position({ token, followedSinceStart: false });
   const given = { 2: restarted, 3: restarted };
   assert.match(
-    String(elects(cluster, given, { phaseSinceMs: 99_000 })),
+    String(elects(cluster, given, { phaseSinceMs: 90_000 })),
     /every data node was restarted; waiting for a/,
   );
-  assert.equal(elects(cluster, given, { phaseSinceMs: 98_999 }), 2);
+  assert.equal(elects(cluster, given, { phaseSinceMs: 89_999 }), 2);
 });
 
 test("an operator's failover does not wait for the last primary, even if all standbys have restarted", () => {

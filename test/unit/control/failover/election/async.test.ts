@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { hear } from "../../../../src/control/peers/heard.js";
-import type { Token } from "../../../../src/control/values/token.js";
-import { beginSet, gossip, newCluster, position, quorumCluster, steadyCluster } from "../fixtures.js";
+import { hear } from "../../../../../src/control/peers/heard.js";
+import type { Token } from "../../../../../src/control/values/token.js";
+import { beginSet, gossip, newCluster, position, quorumCluster, steadyCluster } from "../../fixtures.js";
 import {
   decide,
   down,
@@ -14,7 +14,7 @@ import {
   release,
   responding,
   retag,
-} from "../leader-fixtures.js";
+} from "../../leader-fixtures.js";
 
 const at = (token: Token, lsn = "0/200") => position({ token, lsn });
 
@@ -85,7 +85,8 @@ test("accepting data loss does not promote a node that is tagged nofailover", ()
   retag(cluster, 2, { nofailover: true });
   cluster.begin({ reason: "operator", allowDataLoss: true });
   assert.match(elect(cluster, { 2: at(first) }), /no node that can be promoted has reported/);
-  assert.match(elect(cluster, { 1: at(first), 2: at(first) }), /a has the best position but is tagged nofailover/);
+  const withoutC = elect(cluster, { 1: at(first), 2: at(first), 3: { kind: "rejoining" } });
+  assert.match(withoutC, /a has the best position but is tagged nofailover/);
 });
 
 test("in quorum mode, history mentions an accepted loss only if the chosen node is behind", () => {
@@ -208,7 +209,7 @@ test("in quorum mode, a standby that was restored to before a marker does not co
     1: position({ token: second, lsn: "0/250", timeline: 3 }),
     3: position({ token: cluster.first, lsn: "0/180" }),
   };
-  assert.match(elect(cluster, given, { gossip: reported }), /need 1 more of .*c \(its disk was restored/);
+  assert.match(elect(cluster, given, { gossip: reported }), /need 1 more of .*c \(its disk has lost WAL/);
   assert.equal(elect(cluster, given), "promote 1");
 });
 

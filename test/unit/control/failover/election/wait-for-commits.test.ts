@@ -1,14 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkCrashWait, OutageClock, unreplicatedFrom } from "../../../../src/control/failover/crash-wait.js";
-import type { LeaderInput } from "../../../../src/control/failover/decisions.js";
-import { decideLeader } from "../../../../src/control/failover/leader.js";
-import type { Gossip } from "../../../../src/control/peers/gossip.js";
-import type { Heard } from "../../../../src/control/peers/heard.js";
-import type { Member } from "../../../../src/control/state/member.js";
-import type { Report } from "../../../../src/control/state/promotion.js";
-import { gossip, leaderInput, newCluster, position, quorumCluster, steadyCluster, tags } from "../fixtures.js";
-import { elect, heard, release, retag } from "../leader-fixtures.js";
+import { checkCrashWait, OutageClock } from "../../../../../src/control/failover/crash-wait.js";
+import type { LeaderInput } from "../../../../../src/control/failover/decisions.js";
+import { decideLeader } from "../../../../../src/control/failover/leader.js";
+import { unreplicatedFrom } from "../../../../../src/control/failover/wal-handover.js";
+import type { Gossip } from "../../../../../src/control/peers/gossip.js";
+import type { Heard } from "../../../../../src/control/peers/heard.js";
+import type { Member } from "../../../../../src/control/state/member.js";
+import type { Report } from "../../../../../src/control/state/promotion.js";
+import { gossip, leaderInput, newCluster, position, quorumCluster, steadyCluster, tags } from "../../fixtures.js";
+import { elect, heard, release, retag } from "../../leader-fixtures.js";
 
 const now = 100_000;
 
@@ -104,7 +105,7 @@ test("a standby that has the last commit needs no report from another standby", 
   assert.match(decide({ isCDown: true, lastCommit: "0/308" }), /1 of 2 needed data nodes/);
   const cluster = steadyCluster();
   retag(cluster, 2, { nofailover: true });
-  assert.match(decide({ cluster, isCDown: true, lastCommit: "0/300" }), /1 of 2 needed data nodes/);
+  assert.match(decide({ cluster, isCDown: true, lastCommit: "0/300" }), /b is tagged nofailover/);
 });
 
 test("a last commit counts only if the server had exited or its agent had applied begin", () => {

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Gossip, WalBound } from "../../../../src/control/peers/gossip.js";
-import { hear } from "../../../../src/control/peers/heard.js";
-import type { Token } from "../../../../src/control/values/token.js";
-import { type Cluster, gossip, position, quorumCluster, steadyCluster } from "../fixtures.js";
-import { down, elect, grantTo, heard, now } from "../leader-fixtures.js";
+import type { Gossip, WalBound } from "../../../../../src/control/peers/gossip.js";
+import { hear } from "../../../../../src/control/peers/heard.js";
+import type { Token } from "../../../../../src/control/values/token.js";
+import { type Cluster, gossip, position, quorumCluster, steadyCluster } from "../../fixtures.js";
+import { down, elect, grantTo, heard, now } from "../../leader-fixtures.js";
 
 type Founded = Cluster & { readonly first: Token };
 
@@ -73,10 +73,10 @@ test("a node that has the position at which an unopened holder was chosen has ev
 });
 
 test("an election waits for its target while that replays or can fetch WAL, and for a limited time", () => {
-  const cluster = quorumCluster(["a", "b", "c", "d"]);
+  const cluster = quorumCluster(["a", "b", "c", "d", "e"], 2);
   cluster.begin({ reason: "operator", target: 3 });
   const offering = standbyOffer(cluster, "0/200");
-  const level = { 1: at(cluster, "0/200"), 2: at(cluster, "0/200"), 4: at(cluster, "0/200") };
+  const level = { 1: at(cluster, "0/200"), 2: at(cluster, "0/200"), 4: at(cluster, "0/200"), 5: at(cluster, "0/200") };
   const behind = { ...level, 3: at(cluster, "0/100") };
   const after = (ms: number, other: Partial<Gossip>) => ({
     ...justBegun,

@@ -3,16 +3,17 @@
  * the target would lose to any standby that reports sooner or has received one more record.
  */
 
-import type { Millis } from "../../raft/types.js";
-import { replayStallMs } from "../peers/advance.js";
-import type { Member } from "../state/member.js";
-import { isElectable } from "../state/queries.js";
-import { compareLsn } from "../values/lsn.js";
-import { tokensEqual } from "../values/token.js";
-import type { LeaderInput } from "./decisions.js";
-import { type Candidate, heardWithin, type Position, positionOf, type Recruit } from "./positions.js";
-import { boundOf } from "./wal-bound.js";
-import { offersTo } from "./wal-handover.js";
+import type { Millis } from "../../../raft/types.js";
+import { hasSet } from "../../durability/rules.js";
+import { replayStallMs } from "../../peers/advance.js";
+import type { Recruit } from "../../state/promotion.js";
+import { isElectable } from "../../state/queries.js";
+import type { LeaderInput } from "../decisions.js";
+import { holderWaitMs } from "../lease.js";
+import { heardWithin } from "../presence.js";
+import { lacks, offersTo } from "../wal-handover.js";
+import type { Ballot } from "./ballot.js";
+import { type Candidate, candidatesAmong, ceilingOf, hasShutdownCheckpoint } from "./evidence.js";
 
 /** The time for the other nodes to learn of the target, and to offer it their WAL. */
 const offerDelayMs: Millis = 500;
@@ -23,7 +24,7 @@ const fetchStallMs: Millis = 3000;
 export function whyTargetIsAwaited(
   input: LeaderInput,
   recruit: Recruit,
-  contenders: readonly Member[],
+  { admitted, contenders }: Ballot,
   chosen: Candidate,
 ): string | null {
   const target = contenders.find(({ id }) => id === recruit.target);
@@ -35,13 +36,14 @@ export function whyTargetIsAwaited(
   // that wait.
   const advancedAtMs = recruit.reason === "not-renewed" ? null : heard.advance?.atMs;
   const idleMs = input.now - Math.max(sinceMs, advancedAtMs ?? sinceMs);
-  const position = positionOf(input, target.id);
-  if (position === null) {
+  const [position] = candidatesAmong(admitted, [target]);
+  if (position === undefined) {
     // Wait only for a target that has not answered or has a bound. One that has declined to report is not merely slow.
-    const isReplaying = !input.reports.has(target.id) || boundOf(input, target.id) !== null;
+    const isReplaying = !input.reports.has(target.id) || ceilingOf(admitted, target.id) !== undefined;
     return isReplaying && idleMs <= replayStallMs ? `waiting for ${target.name} to replay its WAL` : null;
   }
-  const limitMs = fetchLimitMs(input, chosen, isOfferedMore(input, target, position));
+  const isOffered = offersTo(input, target.id).some(({ offer }) => lacks(position.report, offer));
+  const limitMs = fetchLimitMs(input, chosen, isOffered);
   return idleMs <= limitMs ? `waiting for ${target.name} to fetch the WAL that it lacks` : null;
 }
 
@@ -52,8 +54,11 @@ function fetchLimitMs({ state, roundTripMs = 0 }: LeaderInput, chosen: Candidate
   return isOffered ? fetchStallMs : offerDelayMs + 2 * roundTripMs;
 }
 
-function isOfferedMore(input: LeaderInput, target: Member, { token, lsn }: Position): boolean {
-  return offersTo(input, target.id).some(
-    ({ offer }) => tokensEqual(offer.token, token) && compareLsn(offer.endLsn, lsn) > 0,
-  );
+/** A switchover waits for a node that has replayed the old primary's shutdown checkpoint. */
+export function whyShutdownIsAwaited(input: LeaderInput, recruit: Recruit, ballot: Ballot): string | null {
+  const { durability, leaseMs } = input.state;
+  const ranked = hasSet(durability) ? ballot.candidates : ballot.eligible;
+  if (ballot.isWaived || ranked.some((candidate) => hasShutdownCheckpoint(recruit, candidate))) return null;
+  if (input.now - input.phaseSinceMs > holderWaitMs(leaseMs)) return null;
+  return `no node has replayed ${recruit.waitLsn}, where the old primary shut down`;
 }
