@@ -35,6 +35,17 @@ test("Patroni's metrics are exported with the labels scope and name", async () =
   assert.match(sample(text, "patroni_version") ?? "", / 100$/);
 });
 
+test("each part of the version has two digits in its number", async () => {
+  for (const [version, number] of [
+    ["0.9.0", 900],
+    ["0.10.0", 1000],
+    ["1.12.10", 11_210],
+  ] as const) {
+    const text = await renderMetrics(standbyView({ version }));
+    assert.equal(sample(text, "patroni_version"), `patroni_version{scope="6b1c",name="b"} ${number}`);
+  }
+});
+
 test("the server's state has Patroni's number", async () => {
   for (const [state, number] of [
     ["streaming", 5],
