@@ -10,7 +10,6 @@
 import { describeError } from "../../control/errors.js";
 import { heardWithin } from "../../control/failover/presence.js";
 import { whyNoCandidate } from "../../control/failover/switchover.js";
-import { isCanceledByOperator } from "../../control/state/history-texts.js";
 import { isReleased } from "../../control/state/queries.js";
 import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
@@ -46,8 +45,7 @@ export async function failOverIfSlow(context: DeadlineContext, switchover: Limit
   const isSilent = () => !heardWithin({ gossip, now: clock.now() }, holder, state().leaseMs);
   const isOver = () => hasHandedOver() || cancellation() !== undefined || isSilent();
   const hasFailed = await waitUntil(clock, isOver, sinceMs + switchoverLimitMs - clock.now(), pollMs);
-  const canceled = cancellation();
-  if (hasHandedOver() || (canceled !== undefined && isCanceledByOperator(canceled))) return;
+  if (hasHandedOver() || cancellation()?.fact?.kind === "canceledByOperator") return;
   // Do not stop the primary if no node could replace it. The primary then cancels the switchover itself, and says why.
   if (whyNoCandidate({ now: clock.now(), state: state(), gossip, lsn: "0/0" }, target) !== null) return;
   const cause = hasFailed ? "has failed" : `has not finished within ${switchoverLimitMs / 1000} s`;

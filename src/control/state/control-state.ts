@@ -29,8 +29,8 @@ export interface HistoryEntry {
 
 /** What decisions need to know of an entry, apart from its kind. */
 export type HistoryFact =
-  /** Why a switchover was canceled. */
-  | { readonly kind: "drainTimeout" }
+  /** Why a switchover was canceled. "canceledByOperator" is added on decoding, and is never stored. */
+  | { readonly kind: "drainTimeout" | "canceledByOperator" }
   /** A standby cluster was promoted, with all of the upstream's WAL or by force. */
   | { readonly kind: "plannedSwap" | "upstreamLoss" }
   | { readonly kind: "canceledRestart"; readonly node: string }

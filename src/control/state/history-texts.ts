@@ -19,11 +19,6 @@ export function describeDrainTimeout(timeoutMs: number, blockers: string): strin
 
 export const canceledByOperator = "The switchover was canceled by an operator.";
 
-/** False if the primary or the Raft leader has canceled the switchover. No release has a fact for this. */
-export function isCanceledByOperator({ text }: Pick<HistoryEntry, "text">): boolean {
-  return text === canceledByOperator;
-}
-
 /** The notice of a restart whose drain failed. */
 export function describeCanceledRestart(node: string, at: string, cause: string): string {
   return `The restart of node "${node}" was canceled at ${at}: ${cause}.`;
@@ -67,14 +62,19 @@ export function withFact(entry: HistoryEntry): HistoryEntry {
   return fact === undefined ? entry : { ...entry, fact };
 }
 
-/** Older members must be able to read a snapshot. Until protocol 5, every fact has come from `withFact`, so none is lost. */
+/**
+ * Older members must be able to read a snapshot. They know no fact before protocol 5, and "canceledByOperator" in no
+ * protocol. Those facts have come from `withFact`, so none is lost.
+ */
 export function forOlderMembers(state: ControlState): ControlState {
-  if ((state.protocol ?? 1) >= 5) return state;
-  return { ...state, history: state.history.map(({ fact: _, ...entry }) => entry) };
+  const isStored = ({ kind }: HistoryFact) => (state.protocol ?? 1) >= 5 && kind !== "canceledByOperator";
+  const history = state.history.map(({ fact, ...entry }) => (fact && isStored(fact) ? { ...entry, fact } : entry));
+  return { ...state, history };
 }
 
 function factIn({ kind, text }: HistoryEntry): HistoryFact | undefined {
   if (kind === "cancelHandover" && text.includes(drainTimedOut)) return { kind: "drainTimeout" };
+  if (kind === "cancelHandover" && text === canceledByOperator) return { kind: "canceledByOperator" };
   if (kind === "promoteCluster" && text.includes(upstreamCommits)) return { kind: "upstreamLoss" };
   if (kind !== "notice") return undefined;
   const [, restarted] = /^The restart of node "([^"]+)" was canceled/.exec(text) ?? [];

@@ -2,7 +2,6 @@
 
 import type { Millis } from "../../raft/types.js";
 import type { HistoryEntry } from "../state/control-state.js";
-import { isCanceledByOperator } from "../state/history-texts.js";
 import type { Member } from "../state/member.js";
 import { whyNotElectable } from "../state/queries.js";
 import { tokensEqual } from "../values/token.js";
@@ -98,7 +97,7 @@ export function watchForCancellation(
     if (canceled === undefined || kind === "switchover") return canceled;
     if (view.history.some((entry) => entry.index > canceled.index && entry.kind === "begin")) return undefined;
     seenAtMs ??= nowMs;
-    return isCanceledByOperator(canceled) || nowMs - seenAtMs >= replacementMs ? canceled : undefined;
+    return canceled.fact?.kind === "canceledByOperator" || nowMs - seenAtMs >= replacementMs ? canceled : undefined;
   };
 }
 

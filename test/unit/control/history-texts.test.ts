@@ -25,6 +25,7 @@ const entries: ReadonlyArray<[Body["type"], string, HistoryFact | undefined]> = 
     "It was canceled: the drain timed out after 1.5 s waiting for pooler p.",
     { kind: "drainTimeout" },
   ],
+  ["cancelHandover", "The switchover was canceled by an operator.", { kind: "canceledByOperator" }],
   ["cancelHandover", "It was canceled: pg_replica.pre_switchover timed out.", undefined],
   ["promoteCluster", "Promoted: any commits that the upstream made after 0/100 are lost.", { kind: "upstreamLoss" }],
   ["promoteCluster", "Node b is promoted because cluster east has handed over at 0/100.", undefined],
@@ -90,7 +91,7 @@ test("an older entry has the same fact in a log, a snapshot and a view, and the 
 });
 
 test("an entry with a fact needs protocol 5, and keeps its fact whatever its words", () => {
-  for (const [type, , fact] of entries.filter(([, , one]) => one !== undefined)) {
+  for (const [type, , fact] of entries.filter(([, , one]) => one !== undefined && one.kind !== "canceledByOperator")) {
     const state = after(type, "Other words.", fact);
     assert.deepEqual([state.protocol, state.history.at(-1)?.fact], [5, fact]);
     assert.deepEqual(decodeState(encodeState(state)), state);
@@ -108,4 +109,11 @@ test("a gap in the archive has the same fact whether or not every member can dec
   await recordArchiveGap(context, texts.describeDamagedWal("1/A0"), "1/A0");
   for (const { text, fact } of sent as Body[])
     assert.deepEqual(after("notice", text).history.at(-1)?.fact, fact ?? null);
+});
+
+test("an operator's cancellation has its fact in every protocol, and no snapshot stores that", () => {
+  const state = { ...after("cancelHandover", texts.canceledByOperator), protocol: 5 };
+  const snapshot = encodeState(state);
+  assert.doesNotMatch(new TextDecoder().decode(snapshot), /canceledByOperator/);
+  assert.deepEqual(decodeState(snapshot).history.at(-1)?.fact, { kind: "canceledByOperator" });
 });
