@@ -59,6 +59,7 @@ import {
   restartWithOutdatedSet,
   standbyOutsideSet,
 } from "./quorum.js";
+import { recloneFacts } from "./reclone-facts.js";
 import { interruptedReinit, reinitDuringClaim } from "./reinit.js";
 import { novoteTakenBack, removalIsUncommitted, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { repairs } from "./repairs.js";
@@ -193,6 +194,7 @@ export const scenarios: readonly Scenario[] = [
   interruptedReinit,
   reinitDuringClaim,
   ...repairs,
+  ...recloneFacts,
   turnsAfterReinit,
   turnOfLostNode,
   ...turnsAfterGeneration,

@@ -4,7 +4,7 @@ import { endSession, type LostWal } from "../world/postgres/replication.js";
 import type { Scenario, Script } from "./script.js";
 
 /** Disconnects both standbys of a steady primary, which cannot send its next record. */
-async function loseWal(script: Script, how: LostWal["how"]): Promise<[AgentHost, AgentHost]> {
+export async function loseWal(script: Script, how: LostWal["how"]): Promise<[AgentHost, AgentHost]> {
   const [primary, ...standbys] = await script.trio();
   await script.sleep(script.leaseMs);
   await script.until("equal standbys", () => standbys.every(({ written }) => written === primary.written));

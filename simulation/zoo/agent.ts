@@ -2,6 +2,7 @@
 
 import { slowPrePromote } from "../scenarios/hooks.js";
 import { failoverAfterRenewal, leaderChangeBeforeGrant } from "../scenarios/leases.js";
+import { staleFactsOfSource, suspicionOutlivesAgent } from "../scenarios/reclone-facts.js";
 import { interruptedReinit } from "../scenarios/reinit.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
 import { contested, failovers, isolated } from "./scenarios.js";
@@ -106,6 +107,26 @@ export const agent: readonly Mutant[] = [
     "src/agent/failover/rejoin.js",
     { "await record.saveRejoin(action.token);": "" },
     failovers,
+  ),
+  exposedBy(
+    staleFactsOfSource,
+    bug(
+      "reclone-on-stale-facts",
+      "invariant last-copy-is-kept",
+      "Stale facts permit a re-clone.",
+      "src/control/values/node-facts.js",
+      { "facts.areStale !== true": "true" },
+    ),
+  ),
+  exposedBy(
+    suspicionOutlivesAgent,
+    bug(
+      "suspicion-not-stored",
+      "invariant last-copy-is-kept",
+      "A restart ends the suspicion of a source.",
+      "src/agent/failover/reclone-guard.js",
+      { "await record.saveSuspicion(this.#suspicion);": "" },
+    ),
   ),
   bug(
     "agent-follows-instead-of-rejoin",

@@ -435,7 +435,7 @@ export const failover: readonly Mutant[] = [
     "5",
     "A node still counts as rejoining after prepare has left its data unchanged.",
     "src/agent/failover/rejoin.js",
-    { "if (note === null || state.rejoin !== note.token)": "if (true)" },
+    { "if (state.rejoin !== note.token)": "if (true)" },
     { ...failovers, reinitEveryMs: 1500, recoveryMeanMs: 1000 },
   ),
   bug(

@@ -149,8 +149,7 @@ export class Agent implements Owner {
     }
     const rejoinGivenUp = note?.ending === "given-up" ? note.token : "";
     const hasRecloneFailed = note?.hasRecloneFailed === true;
-    const isSourceDamaged = note?.isSourceDamaged === true;
-    return { identity, nodeState, bootId: await store.bootId(), rejoinGivenUp, hasRecloneFailed, isSourceDamaged };
+    return { identity, nodeState, bootId: await store.bootId(), rejoinGivenUp, hasRecloneFailed };
   }
 
   lineDisabled(line: DisabledLine): void {

@@ -89,7 +89,6 @@ export interface PersistedState {
   readonly bootId: string;
   readonly rejoinGivenUp: string;
   readonly hasRecloneFailed: boolean;
-  readonly isSourceDamaged: boolean;
 }
 
 /** The agent process that owns the components. */
@@ -184,7 +183,7 @@ export class Components {
   constructor(agent: Owner, env: Environment, past: PersistedState) {
     const { log, config, changed } = agent;
     const { clock, store, postmaster, link, access, dataDirectory, randomUuid, containment } = env;
-    const { identity, nodeState, bootId, rejoinGivenUp, hasRecloneFailed, isSourceDamaged } = past;
+    const { identity, nodeState, bootId, rejoinGivenUp, hasRecloneFailed } = past;
     const { state, leaseMs, submit, sendGossip, isServerUp, unfit } = this;
     const { now } = clock;
     const selfId = identity.meta.raftId;
@@ -368,7 +367,6 @@ export class Components {
       shutdown,
       rejoinGivenUp,
       hasRecloneFailed,
-      isSourceDamaged,
       poolers: features,
       stalls: optional.stalls,
       retention: {

@@ -36,6 +36,8 @@ export interface AgentFeature {
   readonly operation?: string;
   /** Wrap the import() in `once`. */
   readonly load: () => Promise<FeatureCode>;
+  /** True if its findings state facts that protect data. The node's facts are then stale while the feature starts or fails. */
+  readonly protectsData?: true;
   /** True if the feature has work to do without being asked. */
   isInUse?(state: ControlState): boolean;
   /** Searches for what an earlier use has left outside the state, once for each token. Returns null if it cannot check now. */

@@ -2,7 +2,7 @@
 
 import { electionFacts, type ViewWithFacts } from "../control/api/rehearsal.js";
 import { currentHolder } from "../control/state/queries.js";
-import { flagNames } from "../control/values/node-facts.js";
+import { staleFacts } from "../control/values/node-facts.js";
 import type { NodeView } from "../control/view/node-view.js";
 import type { Millis } from "../raft/types.js";
 import type { Transport } from "../transport/types.js";
@@ -126,13 +126,14 @@ export class NodeReport {
 
   /** While the checks are failing, what they have found against this node stands, and what they have found against others does not. */
   #checked(): ViewSources["checked"] {
-    const { optional } = this.#node;
+    const { optional, reconciler } = this.#node;
     this.#lastChecked = optional.readiness.read(({ current }) => current) ?? this.#lastChecked;
     if (!optional.readiness.part.isFailing) return this.#lastChecked;
     const { readiness, facts } = this.#lastChecked;
+    const findings = [...optional.readiness.part.findings, ...reconciler.recloneGuard.findings];
     return {
-      readiness: { findings: [...optional.readiness.part.findings], hbaRevision: readiness?.hbaRevision ?? 0 },
-      facts: Object.fromEntries(flagNames.flatMap((name) => (facts?.[name] ? [[name, true]] : []))),
+      readiness: { findings, hbaRevision: readiness?.hbaRevision ?? 0 },
+      facts: staleFacts(facts),
     };
   }
 

@@ -4,6 +4,7 @@
  */
 
 import type { Finding } from "../control/values/findings.js";
+import { blamesOthers } from "../control/values/node-facts.js";
 import type { AttachedServer } from "./attached-server.js";
 import type { ScheduledSwitchovers } from "./commands/schedule.js";
 import type { OperationRunner } from "./operations/runner.js";
@@ -54,7 +55,8 @@ export class Contained<Component extends object> implements JobOwner {
     if (this.component() === undefined) return [];
     const current = this.read((component) => ("findings" in component ? (component.findings as Finding[]) : []));
     this.#findings = current ?? this.#findings;
-    return this.part.isFailing ? this.#findings.filter(({ peer }) => peer === undefined) : this.#findings;
+    const isOwn = ({ peer, facts }: Finding) => peer === undefined && !blamesOthers(facts);
+    return this.part.isFailing ? this.#findings.filter(isOwn) : this.#findings;
   }
 }
 

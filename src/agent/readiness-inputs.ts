@@ -6,7 +6,7 @@ import { checkLagLimit, lagLimits } from "../control/failover/lag.js";
 import { maxRoundTripMs } from "../control/failover/lease.js";
 import type { ControlState } from "../control/state/control-state.js";
 import { isElectable, isReleased, memberById } from "../control/state/queries.js";
-import { type Finding, warning } from "../control/values/findings.js";
+import { type Finding, findingOf, warning } from "../control/values/findings.js";
 import { checkAgentBlocks, checkLapses, checkLeaseWait } from "../control/values/lapses.js";
 import type { NodeId } from "../raft/types.js";
 import type { RaftDriver } from "./consensus/raft-driver.js";
@@ -21,11 +21,14 @@ import { archiveRequest } from "./standby/archive.js";
 type RoundTrip = (id: NodeId) => number | null;
 type Reporter = { readonly findings: readonly Finding[] };
 
-const loginFallback = warning(
-  "workers",
-  "max_worker_processes",
-  "the agent has no background workers, so a failover depends on a local login and a free connection",
-  "Restart the server if pg_replica was upgraded. Otherwise raise max_worker_processes by 2 on every node and restart.",
+const loginFallback = findingOf(
+  { usesLogin: true },
+  warning(
+    "workers",
+    "max_worker_processes",
+    "the agent has no background workers, so a failover depends on a local login and a free connection",
+    "Restart the server if pg_replica was upgraded. Otherwise raise max_worker_processes by 2 on every node and restart.",
+  ),
 );
 
 export function readinessInputs(
@@ -52,14 +55,14 @@ export function readinessInputs(
     serverStatus: ServerStatus;
     tracker: Reporter;
     recloneGuard: Reporter;
-    features: Reporter;
+    features: Reporter & { readonly areFactsStale: boolean };
     containment: Reporter;
     optional: OptionalComponents;
     volumes: Reporter;
     loop: Pick<LoopLag, "worstBlockMs">;
   },
   roundTripMs: RoundTrip,
-): Pick<ReadinessOptions, "observed" | "peers" | "upstream" | "transition" | "serverStopped"> {
+): Pick<ReadinessOptions, "observed" | "areFactsStale" | "peers" | "upstream" | "transition" | "serverStopped"> {
   const { archivePermit, stalls, applier, drift, database, lastingHang, smartStop, successors } = optional;
   const { updates, retention, reachability, storageWatch } = optional;
   const ofServer = [archivePermit, stalls, applier, drift, database, lastingHang];
@@ -77,7 +80,9 @@ export function readinessInputs(
       ...tracker.findings,
       ...recloneGuard.findings,
       ...containment.findings,
-      ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs, network.isAuthenticated()),
+      ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs, network.isAuthenticated()).map((shown) =>
+        findingOf({ cannotHandOverWal: true }, shown),
+      ),
       ...checkLagLimit({ state: driver.state, selfId, gossip: gossipTable.gossip }, lagLimits(config(), driver.state)),
       ...checkLapses(serverStatus.observation?.lapses),
       ...checkAgentBlocks(loop.worstBlockMs, driver.state.leaseMs),
@@ -86,6 +91,8 @@ export function readinessInputs(
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
       ...(serverStatus.observation?.usesLogin ? [loginFallback] : []),
     ],
+    // These find the damage and the hangs that make a node's copy of the data unsound.
+    areFactsStale: () => stalls.part.isFailing || storageWatch.part.isFailing || features.areFactsStale,
     // A login to a closed port would only repeat that finding, after a long wait.
     peers: () =>
       (reachability.read((ports) => ports.servers.filter(({ id }) => !ports.isClosed(id))) ?? []).map((member) => ({

@@ -61,7 +61,6 @@ interface StepsOptions {
   readonly shutdown: Shutdown;
   readonly rejoinGivenUp: string;
   readonly hasRecloneFailed: boolean;
-  readonly isSourceDamaged: boolean;
   readonly stalls: Contained<StallMonitor>;
 }
 
@@ -134,7 +133,6 @@ export function createReconciler(
       network,
       rejoinGivenUp,
       hasRecloneFailed,
-      isSourceDamaged: options.isSourceDamaged,
       volumes,
       record,
       serverMonitor,

@@ -76,6 +76,15 @@ export class RunningFeatures implements DrainParticipants {
     });
   }
 
+  /** See `AgentFeature.protectsData`. */
+  get areFactsStale(): boolean {
+    const isStarting = (feature: AgentFeature) =>
+      this.#starts.has(feature) && !this.#started.some((started) => started.feature === feature);
+    return agentFeatures.parts.some(
+      (feature) => feature.protectsData && (isStarting(feature) || this.#partOf(feature).isFailing),
+    );
+  }
+
   /** A review only adds warnings, so one that fails does not prevent the change. */
   get ruleReviews(): RuleReview[] {
     return this.#started.flatMap(({ feature, running: { reviewRules } }): RuleReview[] => {

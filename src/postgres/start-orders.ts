@@ -17,11 +17,13 @@ export interface RejoinIntent {
   readonly isRequested?: boolean;
   /** True if the other standbys may be re-cloned at this moment, so that this one must not simply fall back from a rewind. */
   readonly copyNeedsTurn?: boolean;
+  /** True if the source is suspect or the facts about it are unknown, so that a fallback to a re-clone must be postponed. */
+  readonly copyNeedsChecks?: boolean;
   /** The argument of `reinit --source`. */
   readonly cloneSource?: string;
   /** The other data nodes in this node's site, which a re-clone prefers. */
   readonly nearby?: readonly string[];
-  /** The standbys with a recorded difference, which are cloned only if `cloneSource` names them. */
+  /** The standbys that have or may have a recorded difference, which are cloned only if `cloneSource` names them. */
   readonly suspects?: readonly string[];
   /** This field and the next are passed to the clone command. Version 0.1.0 wrote neither. */
   readonly node?: string;

@@ -9,6 +9,7 @@ import { checkFormat } from "./meta.js";
 import type { NodeState } from "./types.js";
 
 const tokenText = v.pipe(v.string(), v.regex(/^\d+\.\d+$/));
+const lsnText = v.pipe(v.string(), v.regex(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/i));
 const nodeStateSchema = v.object({
   format: v.literal(1),
   pledge: tokenText,
@@ -18,6 +19,12 @@ const nodeStateSchema = v.object({
   // Not written by the first release candidates.
   rejoin: v.optional(tokenText, "0.0"),
   newestTimeline: v.optional(v.pipe(v.number(), v.integer()), 1),
+  suspicion: v.optional(
+    v.variant("cause", [
+      v.object({ cause: v.literal("pages"), source: v.string() }),
+      v.object({ cause: v.picklist(["wal", "shared-wal"]), source: v.string(), lsn: lsnText }),
+    ]),
+  ),
 });
 
 export const emptyNodeState: NodeState = {

@@ -1,5 +1,6 @@
 /** The agent's interface to durable storage, implemented in `file-storage.ts`. */
 
+import type { OwnSuspicion } from "../control/server/last-copy.js";
 import type { Entry, HardState, PersistentState, Snapshot } from "../raft/types.js";
 import type { StorageError } from "./errors.js";
 
@@ -59,4 +60,6 @@ export interface NodeState {
   readonly rejoin: string;
   /** The newest timeline reported by any member that is not recorded in the log. An archive may contain its files. */
   readonly newestTimeline: number;
+  /** The damage that this node has found in the source of its rejoins. Never written before 0.10.0. */
+  readonly suspicion?: OwnSuspicion | undefined;
 }

@@ -64,6 +64,14 @@ const walOffer = v.object({
   canStream: v.exactOptional(v.literal(true)),
 });
 
+const facts = v.object({
+  ...v.entriesFromList(flagNames, v.exactOptional(v.literal(true))),
+  closedPorts: v.exactOptional(v.array(nodeId)),
+  cannotReplicateFrom: v.exactOptional(v.array(nodeId)),
+  undialed: v.exactOptional(v.array(text)),
+  damagedSources: v.exactOptional(v.array(text)),
+});
+
 const findings: Schema<Finding[]> = v.array(
   v.object({
     check: text,
@@ -74,6 +82,7 @@ const findings: Schema<Finding[]> = v.array(
     problem: text,
     fix: text,
     publicProblem: v.exactOptional(text),
+    facts: v.exactOptional(facts),
   }),
 );
 
@@ -146,15 +155,7 @@ const coreGossip = v.object({
   promotionWait: v.exactOptional(v.object({ token, reason: text, isAdvancing: v.exactOptional(v.boolean()) })),
   collations: v.exactOptional(v.record(text, text)),
   readiness: v.exactOptional(v.object({ findings, hbaRevision: integer })),
-  facts: v.exactOptional(
-    v.object({
-      ...v.entriesFromList(flagNames, v.exactOptional(v.literal(true))),
-      closedPorts: v.exactOptional(v.array(nodeId)),
-      cannotReplicateFrom: v.exactOptional(v.array(nodeId)),
-      undialed: v.exactOptional(v.array(text)),
-      damagedSources: v.exactOptional(v.array(text)),
-    }),
-  ),
+  facts: v.exactOptional(facts),
   config: v.exactOptional(v.object({ version: integer, failed: v.exactOptional(v.boolean()), digest: text })),
   walRoomBytes: v.exactOptional(v.nullable(v.pipe(v.number(), v.finite()))),
   unresponsive: v.exactOptional(v.boolean()),

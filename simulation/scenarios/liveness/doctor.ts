@@ -1,7 +1,7 @@
 /** Runs the code of `pg_replica doctor` against a simulated agent. */
 import { examine } from "../../../src/agent/commands/examination.js";
 import { failoverOutlook, type Outlook } from "../../../src/control/api/outlook.js";
-import { type Finding, skipped } from "../../../src/control/values/findings.js";
+import { type Finding, unchecked } from "../../../src/control/values/findings.js";
 import type { NodeView } from "../../../src/control/view/node-view.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { Script } from "../script.js";
@@ -22,7 +22,6 @@ export function examinedView(script: Script, process: AgentProcess): Promise<Nod
       );
       script.world.after(answerWithinMs, "give up", () => reject(new Error("no answer")));
     });
-  const check = (node: string) =>
-    call<Finding[]>("check", { node }).catch((error: unknown) => [skipped("node", error)]);
+  const check = (node: string) => call<Finding[]>("check", { node }).catch((error: unknown) => [unchecked(error)]);
   return examine(() => call<NodeView>("view"), check);
 }

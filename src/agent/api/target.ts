@@ -3,7 +3,7 @@
 import type { ViewWithFacts } from "../../control/api/rehearsal.js";
 import { isStranded } from "../../control/failover/quorum/set-change.js";
 import { damagedSourceFinding } from "../../control/server/last-copy.js";
-import { skipped } from "../../control/values/findings.js";
+import { unchecked } from "../../control/values/findings.js";
 import { damageAcceptedFile, damagedSourceFile } from "../../postgres/start-orders.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { AttachedServer } from "../attached-server.js";
@@ -133,7 +133,13 @@ function commandContext(env: TargetEnvironment, context: NodeContext, node: Targ
         loginsTo?.length === 0 ? null : node.features.check(loginsTo === undefined),
       ]);
       const findings = await readiness.run((monitor) => monitor.check(loginsTo, startedAtMs));
-      return findings ?? [...env.containment.findings, skipped("node", "the readiness checks are suspended")];
+      return (
+        findings ?? [
+          ...env.containment.findings,
+          ...node.reconciler.recloneGuard.findings,
+          unchecked("the readiness checks are suspended"),
+        ]
+      );
     },
     askMember: (member, name, memberArgs) => askMember(node.network, member, name, memberArgs),
   };

@@ -1,7 +1,6 @@
 /** Gathers the view on which `doctor` bases its verdict. All I/O is injected. */
 
-import type { Finding } from "../../control/values/findings.js";
-import { factsOf } from "../../control/values/node-facts.js";
+import { type Finding, factsOf } from "../../control/values/findings.js";
 import type { MemberView, NodeView } from "../../control/view/node-view.js";
 
 /** Has every member run its checks. The view is read again afterwards, because they can take seconds. */
@@ -18,7 +17,7 @@ export async function examine(
 /** Replaces a member's findings with fresh ones. A node that could not be checked keeps its last results. */
 export function withFindings(member: MemberView, fresh: readonly Finding[] | undefined): MemberView {
   if (fresh === undefined) return member;
-  const hasRun = !fresh.some(({ check }) => check === "node");
-  if (hasRun) return { ...member, problem: null, findings: fresh, facts: factsOf(fresh) };
+  const facts = factsOf(fresh);
+  if (!facts.isUnchecked) return { ...member, problem: null, findings: fresh, facts };
   return { ...member, problem: null, findings: [...(member.findings ?? []), ...fresh], facts: member.facts ?? {} };
 }

@@ -3,9 +3,10 @@
  * back. Only a failed check refuses an operation; a node that cannot be checked does not.
  */
 import * as v from "valibot";
+import { completeFindings } from "../../control/api/older-releases.js";
 import type { Member } from "../../control/state/member.js";
 import { byPreference, isElectable, memberById } from "../../control/state/queries.js";
-import { blockerOf, describeFinding, differenceOf, type Finding, skipped } from "../../control/values/findings.js";
+import { blockerOf, describeFinding, type Finding, factsOf, unchecked } from "../../control/values/findings.js";
 import type { MemberView } from "../../control/view/node-view.js";
 import type { NodeId } from "../../raft/types.js";
 import { parseFindings } from "../../transport/schemas.js";
@@ -14,7 +15,7 @@ import { command } from "../requests/command.js";
 import { type CommandContext, namedMember, primaryId, requireCandidate, resolveTarget } from "../requests/context.js";
 import { flag, lenient, nodeArg, noResult, outline } from "../requests/schemas.js";
 
-const tooOld = skipped("node", "the node is older than 0.3.0", "Upgrade pg_replica on this node.");
+const tooOld = unchecked("the node is older than 0.3.0", "Upgrade pg_replica on this node.");
 
 const nodeIds = v.pipe(
   v.array(v.unknown()),
@@ -28,8 +29,13 @@ export const check = command({
   permission: "read",
   runsOn: "receiver",
   protocol: 2,
-  run: (context, { node, logins }) =>
-    node === undefined ? context.checkReadiness(logins) : findingsOf(context, namedMember(context, node), logins),
+  async run(context, { node, logins }) {
+    const findings = await (node === undefined
+      ? context.checkReadiness(logins)
+      : findingsOf(context, namedMember(context, node), logins));
+    // The caller takes a finding without `facts` for that of an older release.
+    return findings.map((finding) => ({ facts: {}, ...finding }));
+  },
 });
 
 async function findingsOf(
@@ -38,11 +44,13 @@ async function findingsOf(
   logins?: readonly NodeId[],
 ): Promise<readonly Finding[]> {
   if (member.id === context.selfId) return context.checkReadiness(logins);
-  if (!context.isAlive(member.id)) return [skipped("node", "the node is unreachable")];
+  if (!context.isAlive(member.id)) return [unchecked("the node is unreachable")];
   try {
-    return parseFindings(await context.askMember(member, "check", logins === undefined ? {} : { logins }));
+    return completeFindings(
+      parseFindings(await context.askMember(member, "check", logins === undefined ? {} : { logins })),
+    );
   } catch (error) {
-    return [error instanceof CommandError && error.code === "unknown-command" ? tooOld : skipped("node", error)];
+    return [error instanceof CommandError && error.code === "unknown-command" ? tooOld : unchecked(error)];
   }
 }
 
@@ -108,9 +116,9 @@ export async function requireSafeSwitchover(
   // A candidate that has just died must not block a switchover to another one. The primary itself refuses to stop
   // until some candidate has replayed its checkpoint.
   const isDown = (member: Member) =>
-    findings.get(member)?.some((finding) => finding.check === "node" && finding !== tooOld);
+    findings.get(member)?.some((finding) => finding.facts?.isUnchecked && finding !== tooOld);
   const running = candidates.filter((member) => !isDown(member));
-  const differs = (member: Member) => differenceOf(findings.get(member)) !== undefined;
+  const differs = (member: Member) => factsOf(findings.get(member) ?? []).differs === true;
   const isInSet = ({ id }: Member) => Number(syncIds.includes(id));
   const [instead] = running
     .filter((member) => running.some(differs) && !differs(member))
@@ -133,7 +141,7 @@ export async function requireSafeSwitchover(
 
 /** Refuses a candidate that a pooler could not use. `findings` are the primary's, because it reports on the poolers. */
 function requirePoolersFollow(findings: readonly Finding[] = [], candidate: Member): void {
-  const ofPoolers = findings.filter(({ check }) => check === "pooler");
+  const ofPoolers = findings.filter(({ facts }) => facts?.wouldStrandPooler);
   const blocker = blockerOf(ofPoolers, "switchover", candidate.id);
   if (blocker === undefined) return;
   const message = `node "${candidate.name}" would lose clients as the primary: ${blocker.problem}`;
@@ -146,7 +154,7 @@ function requirePoolersFollow(findings: readonly Finding[] = [], candidate: Memb
  */
 function restartBlockerOf(findings: readonly Finding[] = []): Finding | undefined {
   return blockerOf(
-    findings.filter(({ check }) => check !== "fallback"),
+    findings.filter(({ facts }) => !facts?.hasFallenBack),
     "restart",
   );
 }
@@ -177,7 +185,7 @@ function refuseIf({ name }: Member, finding: Finding | undefined, alternative = 
 
 /** @throws CommandError if the candidate's collation version differs from the primary's */
 function requireSameCollation(candidate: MemberView | undefined): void {
-  const mismatch = candidate?.mismatches?.find(({ check }) => check === "collation");
+  const mismatch = candidate?.mismatches?.find(({ facts }) => facts?.sortsDifferently);
   if (mismatch === undefined) return;
   throw new CommandError(
     "not-ready",

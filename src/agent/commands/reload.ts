@@ -2,7 +2,7 @@
 
 import * as v from "valibot";
 import type { Member } from "../../control/state/member.js";
-import { describeFinding, type Finding, isProblem } from "../../control/values/findings.js";
+import { describeFinding, isProblem } from "../../control/values/findings.js";
 import { CommandError } from "../errors.js";
 import { command } from "../requests/command.js";
 import { type CommandContext, namedMember } from "../requests/context.js";
@@ -32,7 +32,7 @@ async function reloadNode(context: CommandContext, member: Member): Promise<stri
     throw new CommandError("no-server", `the server of ${node} is not running`, "See that node's log.");
   }
   const [isLoaded, findings] = await Promise.all([hasReloaded(context, before), context.checkReadiness([])]);
-  const rejected = findings.filter(isRejectedByReload);
+  const rejected = findings.filter(({ isRejectedByReload }) => isRejectedByReload);
   if (rejected.length > 0) {
     throw new CommandError(
       "reload-rejected",
@@ -55,11 +55,6 @@ async function reloadNode(context: CommandContext, member: Member): Promise<stri
 function describePending(settings: readonly string[] | undefined): string {
   if (settings === undefined) return "; could not check whether a restart is required, see pg_replica list";
   return settings.length === 0 ? "" : `; restart required for ${settings.join(", ")}`;
-}
-
-function isRejectedByReload({ check, level, subject, isRejectedLine }: Finding): boolean {
-  const isReloaded = ["configuration", "hba", "ident"].includes(check) || subject.startsWith("ssl");
-  return isRejectedLine === true || (isReloaded && level === "error");
 }
 
 async function hasReloaded(context: CommandContext, before: string | undefined): Promise<boolean> {

@@ -10,7 +10,7 @@ import type { ConfigStatus } from "../../control/peers/gossip.js";
 import { type ClusterConfig, type NodeConfig, nodeConfig } from "../../control/state/config.js";
 import { memberById } from "../../control/state/queries.js";
 import { nextPauseMs } from "../../control/values/backoff.js";
-import { type Finding, restartBlocker, warning } from "../../control/values/findings.js";
+import { type Finding, findingOf, restartBlocker, warning } from "../../control/values/findings.js";
 import type { Effect, Membership, ServerConfiguration } from "../../postgres/cluster-config/types.js";
 import type { NodeContext } from "../context.js";
 import { waitUntil } from "../runtime/clock.js";
@@ -33,11 +33,14 @@ export interface Attempt extends Effect {
 const noEffect: Effect = { pendingRestart: [], overridden: [] };
 const backoff = { firstMs: 500, longestMs: 10_000 };
 
-const fellBack = restartBlocker(
-  "fallback",
-  "configuration",
-  "the server did not start with the cluster configuration and is running with the last settings that worked",
-  'See the server log. Then run "pg_replica config rollback", or remove the cause and restart this node.',
+const fellBack = findingOf(
+  { hasFallenBack: true },
+  restartBlocker(
+    "fallback",
+    "configuration",
+    "the server did not start with the cluster configuration and is running with the last settings that worked",
+    'See the server log. Then run "pg_replica config rollback", or remove the cause and restart this node.',
+  ),
 );
 
 export class ConfigApplier {

@@ -2,36 +2,38 @@
 
 import {
   isTurnToReclone,
+  nodesWithUnknownFacts,
+  type OwnSuspicion,
   type RecloneInput,
-  type Suspicion,
   suspectSource,
   suspicionFinding,
   turnFinding,
+  unknownFactsFinding,
 } from "../../control/server/last-copy.js";
 import { turnMs } from "../../control/server/restart-turn.js";
 import { describeFinding, type Finding } from "../../control/values/findings.js";
-import { formatToken, type Token, tokensEqual } from "../../control/values/token.js";
 import type { Millis } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import { Problems } from "../runtime/logger.js";
+import type { NodeRecord } from "../server/node-record.js";
 
 export interface RecloneGuardOptions extends NodeContext {
-  /** The token of the rejoin that `prepare` abandoned before this start, or "". */
-  readonly rejoinGivenUp: string;
-  /** True if that rejoin found a bad checksum on its source. */
-  readonly isSourceDamaged?: boolean;
+  readonly record: Pick<NodeRecord, "suspicion" | "saveSuspicion">;
 }
 
 export class RecloneGuard {
   readonly #options: RecloneGuardOptions;
   readonly #problems: Problems;
-  #suspected: { readonly token: Token; readonly suspicion: Suspicion | null } | null = null;
+  /** Ahead of the record's if that could not be written. */
+  #suspicion: OwnSuspicion | null;
+  #unknownSinceMs: Millis | null = null;
   #wantedSinceMs: Millis | null = null;
   #finding: Finding | null = null;
   #askedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: RecloneGuardOptions) {
     this.#options = options;
+    this.#suspicion = options.record.suspicion;
     this.#problems = new Problems(options.log, options.clock.now);
   }
 
@@ -45,22 +47,46 @@ export class RecloneGuard {
   }
 
   /**
-   * Returns false if `source` is suspect, so that this node must keep its data. Call this first in each attempt to
+   * Resolves with false if `source` is suspect, so that this node must keep its data. Call this first in each attempt to
    * rejoin.
    */
-  trusts(token: Token, source: string): boolean {
-    const { rejoinGivenUp, isSourceDamaged, clock } = this.#options;
-    if (!this.#isAsking) this.#wantedSinceMs = null;
+  async trusts(source: string): Promise<boolean> {
+    const { record, clock } = this.#options;
+    if (!this.#isAsking) {
+      this.#wantedSinceMs = null;
+      this.#unknownSinceMs = null;
+    }
     this.#askedAtMs = clock.now();
     const input = this.#input(source);
-    const earlier = this.#suspected && tokensEqual(this.#suspected.token, token) ? this.#suspected.suspicion : null;
-    const hasBadPages = isSourceDamaged === true && rejoinGivenUp === formatToken(token);
-    const suspicion = suspectSource(input, hasBadPages ? { cause: "pages" } : earlier);
-    this.#suspected = { token, suspicion };
+    const suspicion = suspectSource(input, this.#suspicion);
     if (suspicion !== null) this.withdraw();
     if (suspicion !== null || this.#wantedSinceMs === null)
       this.#report(suspicion && suspicionFinding(suspicion, input));
+    const own = suspicion !== null && "source" in suspicion ? suspicion : null;
+    // A rejoin from another source may fail, so the suspicion of the earlier one lasts until this node's data is replaced.
+    if (own !== null || this.#suspicion?.source === source) this.#suspicion = own;
+    await record.saveSuspicion(this.#suspicion);
     return suspicion === null;
+  }
+
+  /** Returns false if a re-clone must wait, because `trusts` may have lacked a fact. */
+  knowsFacts(source: string): boolean {
+    const { clock, state } = this.#options;
+    const input = this.#input(source);
+    const nodes = nodesWithUnknownFacts(input);
+    this.#unknownSinceMs = nodes.length === 0 ? null : (this.#unknownSinceMs ?? clock.now());
+    if (this.#unknownSinceMs === null) return true;
+    this.withdraw();
+    // Every agent lacks its facts for a few seconds after its start.
+    const isLasting = clock.now() - this.#unknownSinceMs >= 2 * turnMs(state().leaseMs);
+    this.#report(isLasting ? unknownFactsFinding(nodes, input) : null);
+    return false;
+  }
+
+  /** True if the facts are known and show no reason to doubt `source`. Unlike the methods above, this reports nothing. */
+  clears(source: string): boolean {
+    const input = this.#input(source);
+    return nodesWithUnknownFacts(input).length === 0 && suspectSource(input, this.#suspicion) === null;
   }
 
   /** Announces that this node needs a re-clone. Returns true if it may begin. */

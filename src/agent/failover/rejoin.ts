@@ -11,7 +11,6 @@ import {
   isRequested,
   isRetry,
   isSuperseded,
-  needsReclone,
   type RejoinAction,
   type RejoinCheck,
   type RejoinInput,
@@ -38,6 +37,8 @@ import { RecloneGuard, type RecloneGuardOptions } from "./reclone-guard.js";
 export interface RejoinerOptions extends RecloneGuardOptions {
   readonly server: Pick<LocalServer, "countCommits" | "divergedWal" | "unflushedToken">;
   readonly network: Pick<Network, "whyNoConnection" | "whyNoPrimary" | "whyNotClonable">;
+  /** The token of the rejoin that `prepare` abandoned before this start, or "". */
+  readonly rejoinGivenUp: string;
   /** True if the rejoin that `prepare` abandoned got as far as a re-clone. */
   readonly hasRecloneFailed?: boolean;
   readonly volumes?: Pick<VolumeMonitor, "whyNoRejoin">;
@@ -104,14 +105,16 @@ export class Rejoiner {
 
     // Nothing may be awaited from here until `isStarting` is set.
     if (isSuperseded(this.#input(action))) return;
-    // Check the turn again, because another standby may have begun its re-clone during the count.
-    if (checks.includes("turn") && !this.recloneGuard.takeTurn(source)) return;
+    // Check again, because a fact may have changed during the count, or another standby may have begun its re-clone.
+    const isCleared = this.recloneGuard.clears(source);
+    if (checks.includes("turn") && !(isCleared && this.recloneGuard.takeTurn(source))) return;
+    // `prepare` may turn a rewind or a restart into a re-clone, which has not passed these checks.
+    const isUnchecked = !isRequested(input) && !checks.includes("turn");
     const terms = {
       ...(isRequested(input) && { isRequested: true }),
       ...(this.isRecloneAsked && this.recloneSource !== undefined && { cloneSource: this.recloneSource }),
-      ...(!isRequested(input) &&
-        !needsReclone(input) &&
-        !this.recloneGuard.isTurnFree(source) && { copyNeedsTurn: true }),
+      ...(isUnchecked && !isCleared && { copyNeedsChecks: true }),
+      ...(isUnchecked && !this.recloneGuard.isTurnFree(source) && { copyNeedsTurn: true }),
     };
     this.isStarting = true;
     try {
@@ -133,11 +136,13 @@ export class Rejoiner {
     };
   }
 
-  #passes(check: RejoinCheck, { token, primary }: RejoinAction): boolean | Promise<boolean> {
+  #passes(check: RejoinCheck, { primary }: RejoinAction): boolean | Promise<boolean> {
     const { log, network, postponePoll } = this.#options;
     switch (check) {
       case "trusted-source":
-        return this.recloneGuard.trusts(token, primary.name);
+        return this.recloneGuard.trusts(primary.name);
+      case "known-facts":
+        return this.recloneGuard.knowsFacts(primary.name);
       case "retry-delay":
         log.debug("the last rejoin found no source; waiting before the next attempt");
         return false;
@@ -247,7 +252,18 @@ export class Rejoiner {
  * left the WAL unchanged, the node's position counts in a failover again, unless an earlier rejoin is still unfinished.
  */
 export function applyRejoinOutcome(state: NodeState, note: RejoinNote | null): NodeState {
-  if (note === null || state.rejoin !== note.token) return state;
+  return note === null ? state : applyEnding(applySuspicion(state, note), note);
+}
+
+/** A suspicion protects the data that the node had, and ends when that has been replaced. */
+function applySuspicion(state: NodeState, { ending, damagedSource: source }: RejoinNote): NodeState {
+  if (source !== undefined) return { ...state, suspicion: { cause: "pages", source } };
+  const { suspicion: _, ...cleared } = state;
+  return ending === "complete" ? cleared : state;
+}
+
+function applyEnding(state: NodeState, note: RejoinNote): NodeState {
+  if (state.rejoin !== note.token) return state;
   const { ending, token, unfinished } = note;
   // Record the new upstream now, because the server may follow it even while it rejects connections. The position
   // counts only once the marker is seen.

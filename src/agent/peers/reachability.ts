@@ -8,7 +8,7 @@ import { feedsNoStandby, isUnreachable } from "../../control/failover/unreachabl
 import type { Gossip, ServerState } from "../../control/peers/gossip.js";
 import type { Member } from "../../control/state/member.js";
 import { currentHolder, memberById } from "../../control/state/queries.js";
-import { type Finding, warning } from "../../control/values/findings.js";
+import { type Finding, findingOf, warning } from "../../control/values/findings.js";
 import { formatToken } from "../../control/values/token.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { Transport } from "../../transport/types.js";
@@ -133,14 +133,14 @@ export class Reachability {
       if (!this.isClosed(id)) return [];
       const problem = `cannot connect to the server of ${name}: ${this.#ports.get(id)?.cause}`;
       const fix = `Check that pg_replica.advertise_dsn on ${name} has its current address and port, and that its listen_addresses and the firewall admit this node.`;
-      const blocks = ["replication", "connection"];
-      return [{ check: "login", level: "error", subject: name, blocks, peer: id, problem, fix }];
+      const facts = { closedPorts: [id], cannotReplicateFrom: [id] };
+      return [findingOf(facts, { check: "login", level: "error", subject: name, problem, fix })];
     });
     const undialed = state().members.flatMap(({ id, name }): Finding[] => {
       if (clock.now() - (this.#undialed.get(id) ?? Number.POSITIVE_INFINITY) < linkTimeoutMs) return [];
       const problem = `cannot connect to the agent of ${name}, which is running: ${transport.failure(id) ?? "no answer"}`;
       const fix = `Check that pg_replica.peers on ${name} has its current address and port, and that its pg_replica.listen_addresses and the firewall admit this node to pg_replica.raft_port.`;
-      return [warning("link", name, problem, fix)];
+      return [findingOf({ undialed: [name] }, warning("link", name, problem, fix))];
     });
     return [...closed, ...undialed];
   }

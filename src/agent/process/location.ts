@@ -8,7 +8,7 @@ import { isDeepStrictEqual } from "node:util";
 import { enrollAgain } from "../../control/api/exclusion.js";
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { isElsewhere, type Location, type Machine } from "../../control/membership/location.js";
-import { type Finding, restartBlocker } from "../../control/values/findings.js";
+import { type Finding, findingOf, restartBlocker } from "../../control/values/findings.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { readSavedNode } from "../../postgres/prepare/saved-node.js";
 import { readText } from "../../storage/limited-read.js";
@@ -28,19 +28,23 @@ export function advertisedHost({ nodeId, peers, advertiseDsn }: Omit<LocatedNode
   return peers.find(({ name }) => name === nodeId)?.host ?? parseConninfo(advertiseDsn).get("host");
 }
 
+function copyFinding(name: string, problem: string, fix: string): Finding {
+  return findingOf({ hasLostAddress: true }, restartBlocker("address", name, problem, fix));
+}
+
 /** Returns why the node must not contact anyone from this machine, or null. */
 export async function findCopy(node: LocatedNode): Promise<Finding | null> {
   const name = node.nodeId || readSavedNode(node.pgdata)?.name || "";
   if (existsSync(detachingFile(node.stateDir))) {
     const problem = `this copy of node "${name}" has not finished becoming a cluster of its own`;
-    return restartBlocker("address", name, problem, 'Run "pg_replica confirm-copy" again.');
+    return copyFinding(name, problem, 'Run "pg_replica confirm-copy" again.');
   }
   // An emptied data directory has lost both the record and the configuration.
   const last = (await readLocation(node.stateDir)) ?? readSavedNode(node.pgdata)?.location;
   const host = advertisedHost(node) ?? last?.host;
   if (host === undefined || !(last ? await hasLeft(last, host) : isSetUpElsewhere(host))) return null;
   const problem = `node "${name}" may be a copy: its files come from the machine at ${host}, and this one does not have that address`;
-  return restartBlocker("address", name, problem, describeChoices(node, host));
+  return copyFinding(name, problem, describeChoices(node, host));
 }
 
 function describeChoices({ pgdata, stateDir }: LocatedNode, host: string): string {

@@ -5,7 +5,7 @@ import type { AgentConfig } from "../../control/config/agent-config.js";
 import { describeError } from "../../control/errors.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { Member } from "../../control/state/member.js";
-import { type Finding, restartBlocker, skipped, warning } from "../../control/values/findings.js";
+import { type Finding, findingOf, restartBlocker, skipped, warning } from "../../control/values/findings.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { LocalChecks } from "../../postgres/checks/local-checks.js";
 import { checkResources, readResourceUse } from "../../postgres/checks/resources.js";
@@ -189,16 +189,11 @@ async function checkCredentials(config: AgentConfig, setting: NextSetting): Prom
 async function checkLogins({ id, name, dsn }: Member): Promise<Finding[]> {
   return (await checkPeerLogin(dsn)).map(({ login, kind, cause, fix }) => {
     if (login === "rewind" && kind === "unreachable") return skipped("login", `rewind login to ${name}: ${cause}`, fix);
-    const blocks = [login === "replication" ? "replication" : "rejoin"];
-    return {
-      check: "login",
-      level: "error",
-      subject: name,
-      blocks,
-      peer: id,
-      problem: `${login} login to ${name} failed: ${cause}`,
-      fix,
-    };
+    const problem = `${login} login to ${name} failed: ${cause}`;
+    const shown = { check: "login", level: "error", subject: name, problem, fix } as const;
+    return login === "replication"
+      ? findingOf({ cannotReplicateFrom: [id] }, shown)
+      : { ...shown, blocks: ["rejoin"], peer: id };
   });
 }
 

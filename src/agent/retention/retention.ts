@@ -12,7 +12,7 @@ import {
 } from "../../control/retention/slot-rules.js";
 import { currentHolder, memberById } from "../../control/state/queries.js";
 import type { SlotState } from "../../control/state/retention.js";
-import { type Finding, skipped, warning } from "../../control/values/findings.js";
+import { type Finding, findingOf, skipped, warning } from "../../control/values/findings.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, formatLsn, laterLsn, parseLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
@@ -56,7 +56,10 @@ export interface RetentionOptions extends RetentionContext, RoomKeeperOptions {
 const refreshTimeoutMs = 3000;
 const refreshPollMs = 50;
 
-const unchecked: Finding = { ...skipped("slots", "its replication slots are still being restored"), blocks: ["slots"] };
+const unchecked = findingOf(
+  { refusesSwitchover: true, losesSlots: true },
+  skipped("slots", "its replication slots are still being restored"),
+);
 
 interface Parts {
   readonly local: LocalSlots;

@@ -21,7 +21,7 @@ import { mustReleaseWal, type WalSpace } from "../../control/retention/wal-space
 import { freeSpaceHint } from "../../control/server/volumes/findings.js";
 import { currentHolder } from "../../control/state/queries.js";
 import type { SlotState } from "../../control/state/retention.js";
-import { type Finding, warning } from "../../control/values/findings.js";
+import { type Finding, findingOf, warning } from "../../control/values/findings.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, laterLsn, lsnDifference } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
@@ -51,14 +51,16 @@ const settleMs = 5000;
 /** How long the load under which WAL was given up is expected to return. */
 const loadMemoryMs = 600_000;
 
-const noRoom: Finding = {
-  check: "space",
-  level: "error",
-  subject: "pg_wal",
-  blocks: ["promotion"],
-  problem: "its WAL volume has less free space than pg_replica.wal_space_reserve",
-  fix: freeSpaceHint,
-};
+const noRoom = findingOf(
+  { cannotBePromoted: true },
+  {
+    check: "space",
+    level: "error",
+    subject: "pg_wal",
+    problem: "its WAL volume has less free space than pg_replica.wal_space_reserve",
+    fix: freeSpaceHint,
+  },
+);
 
 export class RoomKeeper {
   readonly #local: LocalSlots;

@@ -13,7 +13,7 @@ import {
 } from "../../control/retention/slot-rules.js";
 import { memberById, promotionOf } from "../../control/state/queries.js";
 import { noSlots, type RecordedSlot, type SlotRecord } from "../../control/state/retention.js";
-import { type Finding, warning } from "../../control/values/findings.js";
+import { type Finding, findingOf, warning } from "../../control/values/findings.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
@@ -74,10 +74,12 @@ export class SlotCopier {
     }
     const { state, selfId } = this.#local.context;
     if (memberById(state(), selfId)?.tags.novote) return [];
-    return [...this.#obstacles].map(([name, { cause, fix }]) => ({
-      ...warning("slots", name, `promoting it would lose replication slot "${name}": ${cause}`, fix),
-      blocks: ["slots"],
-    }));
+    return [...this.#obstacles].map(([name, { cause, fix }]) =>
+      findingOf(
+        { refusesSwitchover: true, losesSlots: true },
+        warning("slots", name, `promoting it would lose replication slot "${name}": ${cause}`, fix),
+      ),
+    );
   }
 
   /**

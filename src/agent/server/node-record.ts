@@ -3,6 +3,7 @@
  * section 7).
  */
 
+import type { OwnSuspicion } from "../../control/server/last-copy.js";
 import type { Token } from "../../control/values/token.js";
 import { compareTokens, formatToken, newerToken, parseToken, tokensEqual } from "../../control/values/token.js";
 import type { NodeState } from "../../storage/types.js";
@@ -70,6 +71,16 @@ export class NodeRecord {
     return this.#save({ newestTimeline });
   }
 
+  get suspicion(): OwnSuspicion | null {
+    return this.#state.suspicion ?? null;
+  }
+
+  /** Writes nothing if the record already has this suspicion. */
+  async saveSuspicion(suspicion: OwnSuspicion | null): Promise<void> {
+    if (JSON.stringify(suspicion) !== JSON.stringify(this.suspicion))
+      await this.#save({ suspicion: suspicion ?? undefined });
+  }
+
   saveRejoin(token: Token): Promise<void> {
     return this.#save({ rejoin: formatToken(token) });
   }
@@ -108,6 +119,7 @@ export class NodeRecord {
     const named = formatToken(token);
     return this.#save({
       rejoin: noToken,
+      ...(this.suspicion !== null && { suspicion: undefined }),
       ...(isOpener ? { promotedUnder: named, promotedIn: "" } : { pointedAt: named }),
     });
   }

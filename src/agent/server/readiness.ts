@@ -6,11 +6,13 @@ import {
   bySeverity,
   type CheckName,
   describeFinding,
+  evidenceIn,
   type Finding,
+  factsOf,
   isProblem,
   skipped,
+  unchecked,
 } from "../../control/values/findings.js";
-import { evidenceIn, factsOf } from "../../control/values/node-facts.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { ReadinessProbes, UpstreamCheck } from "../environment.js";
 import type { Logger } from "../runtime/logger.js";
@@ -20,6 +22,8 @@ export interface ReadinessOptions {
   readonly probes: ReadinessProbes | null;
   /** Findings that need no I/O. */
   readonly observed: (hasPriorityTag: boolean) => readonly Finding[];
+  /** True if a monitor behind `observed` is failing, so that a fact may be missing. */
+  readonly areFactsStale?: () => boolean;
   /** The other data nodes whose servers are running. */
   readonly peers: () => ReadonlyArray<{ readonly member: Member; readonly hbaRevision: number }>;
   /** Null outside a standby cluster. */
@@ -160,7 +164,7 @@ export class ReadinessMonitor {
   async check(loginsTo?: readonly NodeId[], startedAtMs: Millis = this.#options.now()): Promise<Finding[]> {
     const { now, observed } = this.#options;
     const cause = this.#busy();
-    if (cause !== null) return [skipped("node", cause)];
+    if (cause !== null) return [unchecked(cause)];
     this.#trackPeers();
     this.#reparseAtMs = 0;
     const files = loginsTo === undefined ? [this.#local, this.#cloning] : [this.#local];
@@ -252,12 +256,13 @@ export class ReadinessMonitor {
     const selected = [...new Set([...evidenceIn(all), ...all])].slice(0, maxGossipFindings);
     const findings = all
       .filter((finding) => selected.includes(finding))
-      .map((finding) => ({
+      .map(({ facts: _, ...finding }) => ({
         ...finding,
         problem: finding.problem.slice(0, maxTextLength),
         fix: finding.fix.slice(0, maxTextLength),
       }));
-    this.#current = { readiness: { findings, hbaRevision: this.#hbaRevision }, facts: factsOf(all) };
+    const facts = { ...factsOf(all), ...(this.#options.areFactsStale?.() && { areStale: true as const }) };
+    this.#current = { readiness: { findings, hbaRevision: this.#hbaRevision }, facts };
     this.#logChanges(probed.filter(isProblem));
   }
 

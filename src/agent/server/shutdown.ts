@@ -10,6 +10,7 @@ import type { ControlState } from "../../control/state/control-state.js";
 import { inSameSite } from "../../control/state/policy.js";
 import type { Report } from "../../control/state/promotion.js";
 import type { Lsn } from "../../control/types.js";
+import { areKnown, type NodeFacts } from "../../control/values/node-facts.js";
 import type { Token } from "../../control/values/token.js";
 import { formatToken } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";
@@ -30,7 +31,7 @@ export interface ShutdownOptions extends NodeContext {
   readonly postmaster: Pick<Postmaster, "stop" | "waitForShutdownCheckpoint" | "endBackends" | "shutdownProgress">;
 }
 
-export type RecloneTerms = Pick<RejoinIntent, "cloneSource" | "isRequested" | "copyNeedsTurn">;
+export type RecloneTerms = Pick<RejoinIntent, "cloneSource" | "isRequested" | "copyNeedsTurn" | "copyNeedsChecks">;
 
 /**
  * How long a switchover's shutdown checkpoint may go without progress. After that, the leader may have stopped waiting.
@@ -124,7 +125,8 @@ export class Shutdown {
     const nearby = [...state.members.filter(({ id }) => id === primary.id), ...others]
       .filter((member) => inSameSite(member, this.#options.config()))
       .map(({ name }) => name);
-    const suspects = others.filter(({ id }) => gossip.get(id)?.gossip.facts?.differs).map(({ name }) => name);
+    const isSuspect = (facts?: NodeFacts) => facts?.differs || (!terms.isRequested && !areKnown(facts));
+    const suspects = others.filter(({ id }) => isSuspect(gossip.get(id)?.gossip.facts)).map(({ name }) => name);
     const intent: RejoinIntent = {
       format: 1,
       token: formatToken(action.token),

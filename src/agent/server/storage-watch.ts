@@ -6,7 +6,8 @@
 import { describeError } from "../../control/errors.js";
 import { slowVolumeFinding, slowWriteMs } from "../../control/server/speed.js";
 import { stalledWriteFinding, stalledWriteMs } from "../../control/server/volumes/findings.js";
-import type { Finding, Operation } from "../../control/values/findings.js";
+import type { Finding } from "../../control/values/findings.js";
+import type { NodeFacts } from "../../control/values/node-facts.js";
 import type { Millis } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster, StateStore } from "../environment.js";
@@ -21,7 +22,8 @@ export interface StorageWatchOptions extends Pick<NodeContext, "clock"> {
 
 interface Volume {
   readonly name: string;
-  readonly blocks: readonly Operation[];
+  /** What holds while a write to this volume hangs or fails. */
+  readonly consequences: NodeFacts;
   readonly write: () => Promise<void>;
   pending: { readonly sinceMs: Millis; readonly done: Promise<void>; hasTimedOut?: true } | null;
   error: string | null;
@@ -45,11 +47,11 @@ export class StorageWatch {
     this.#volumes = [
       {
         name: "the state directory",
-        blocks: ["voting", "promotion"],
+        consequences: { cannotVote: true },
         write: () => options.store.probeWrite(),
         ...idle,
       },
-      { name: "pg_wal", blocks: ["promotion", "replication"], write: writeWal, ...idle },
+      { name: "pg_wal", consequences: { cannotReplicate: true }, write: writeWal, ...idle },
     ];
   }
 
@@ -74,9 +76,9 @@ export class StorageWatch {
 
   get findings(): Finding[] {
     const { activeMs } = this.#options.loop;
-    return this.#volumes.flatMap(({ name, blocks, pending, error, slowWrites }): Finding[] => {
+    return this.#volumes.flatMap(({ name, consequences, pending, error, slowWrites }): Finding[] => {
       const isStalled = pending !== null && (pending.hasTimedOut || activeMs - pending.sinceMs >= stalledWriteMs);
-      if (isStalled || error !== null) return [stalledWriteFinding(name, blocks, isStalled ? null : error)];
+      if (isStalled || error !== null) return [stalledWriteFinding(name, consequences, isStalled ? null : error)];
       return slowWrites >= 2 ? [slowVolumeFinding(name)] : [];
     });
   }

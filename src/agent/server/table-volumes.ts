@@ -78,7 +78,7 @@ export class TableVolumes {
 
   get findings(): Finding[] {
     const { stall } = this;
-    if (stall !== null && stall.idleMs >= stalledWriteMs) return [stalledWriteFinding(stall.name, ["promotion"])];
+    if (stall !== null && stall.idleMs >= stalledWriteMs) return [stalledWriteFinding(stall.name)];
     const pending = this.#pending;
     const isLate = pending !== null && this.#options.loop.activeMs - pending.sinceMs >= stalledWriteMs;
     const slow = isLate ? pending.volume.name : [...this.#slowWrites].find(([, count]) => count >= 2)?.[0];

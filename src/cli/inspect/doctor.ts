@@ -2,6 +2,7 @@
 
 import { examine, withFindings } from "../../agent/commands/examination.js";
 import { type Diagnosis, diagnose } from "../../control/api/diagnosis.js";
+import { completeFindings } from "../../control/api/older-releases.js";
 import { describeOutlook, failoverOutlook } from "../../control/api/outlook.js";
 import {
   type DoctorVerdict,
@@ -12,7 +13,7 @@ import {
 } from "../../control/api/problems.js";
 import { siteLosses } from "../../control/api/site-loss.js";
 import { promotionOutlook } from "../../control/standby/outlook.js";
-import { bySeverity, type Finding, skipped } from "../../control/values/findings.js";
+import { bySeverity, type Finding, unchecked } from "../../control/values/findings.js";
 import type { MemberView } from "../../control/view/node-view.js";
 import { parseFindings } from "../../transport/schemas.js";
 import {
@@ -158,10 +159,10 @@ async function commitAges(agent: AgentClient, members: readonly MemberView[]): P
 /** Checks the named node, or the agent's own. A failure to ask is returned as a finding of level "unknown". */
 export async function freshFindings(agent: AgentClient, node?: string): Promise<readonly Finding[]> {
   try {
-    return parseFindings(await agent.call("check", { node }));
+    return completeFindings(parseFindings(await agent.call("check", { node })));
   } catch (error) {
-    if (!isUnknownCommand(error)) return [skipped("node", error)];
-    return [skipped("node", "the agent that was asked is older than 0.3.0", "Run this command on an upgraded node.")];
+    if (!isUnknownCommand(error)) return [unchecked(error)];
+    return [unchecked("the agent that was asked is older than 0.3.0", "Run this command on an upgraded node.")];
   }
 }
 

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { splitAddress } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
 import { judgeReclone, type RecloneVerdict } from "../../control/server/reclone-source.js";
+import { areKnown } from "../../control/values/node-facts.js";
 import { formatToken } from "../../control/values/token.js";
 import { serversIn } from "../../postgres/os/processes.js";
 import { emptiedReason, lostByReclone } from "../../postgres/prepare/consent.js";
@@ -117,7 +118,7 @@ function intentOf({ name, clusterId }: Node, { view, source, token, systemIdenti
   );
   const site = view.members.findLast((member) => member.name === name)?.tags.site;
   const nearby = [source, ...others].filter(({ tags }) => site !== undefined && tags.site === site);
-  const suspects = others.filter(({ facts }) => facts?.differs).map((member) => member.name);
+  const suspects = others.filter(({ facts }) => facts?.differs || !areKnown(facts)).map((member) => member.name);
   return {
     format: 1,
     token: formatToken(token),

@@ -13,7 +13,7 @@ import { failoverOutlook, isAgentAlive, isServerClosed } from "./outlook.js";
 import { wayOutOfAbsence, wayOutOfCommitWait, wayOutOfOutage, wayOutOfStoppedServer } from "./way-out.js";
 
 /** The public form of a finding, as `doctor`, `pg_replica.readiness()` and the page show it. */
-export interface Diagnosis extends Omit<PlacedFinding, "peer" | "publicProblem"> {
+export interface Diagnosis extends Omit<PlacedFinding, "peer" | "publicProblem" | "facts"> {
   /** The finding with the same cause under which `doctor` and the page show this one. That is never part of a third. */
   readonly part_of?: Pick<PlacedFinding, "node" | "check" | "subject">;
 }

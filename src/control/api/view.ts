@@ -10,7 +10,7 @@ import { lastingLagBytes } from "../peers/lasting-lag.js";
 import type { ControlState } from "../state/control-state.js";
 import type { Member } from "../state/member.js";
 import { currentHolder } from "../state/queries.js";
-import { describeFinding, type Finding, isProblem, warning } from "../values/findings.js";
+import { describeFinding, type Finding, findingOf, isProblem, warning } from "../values/findings.js";
 import type { Lsn } from "../values/lsn.js";
 import { lsnDifference } from "../values/lsn.js";
 import type { MemberView } from "../view/node-view.js";
@@ -120,7 +120,10 @@ function problemsOf(
   compared: Readonly<Record<Mismatch, string | null>>,
 ): Pick<MemberView, "findings" | "mismatches" | "problem"> {
   const checks = (Object.keys(compared) as Mismatch[]).filter((check) => compared[check] !== null);
-  const mismatches = checks.map((check) => warning(check, name, `${name} ${compared[check]}`, mismatchFixes[check]));
+  const mismatches = checks.map((check) => {
+    const shown = warning(check, name, `${name} ${compared[check]}`, mismatchFixes[check]);
+    return findingOf(check === "collation" ? { sortsDifferently: true } : {}, shown);
+  });
   const texts = [...(findings ?? []).filter(isProblem).map(describeFinding), ...checks.map((check) => compared[check])];
   return {
     ...(findings === undefined ? {} : { findings }),

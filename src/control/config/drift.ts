@@ -3,7 +3,7 @@
 import { isLoopback, networkBits, networkContains } from "../hba/network.js";
 import { RuleIndex } from "../hba/rule-index.js";
 import { type HbaRule, isName } from "../hba/rules.js";
-import { type Finding, warning } from "../values/findings.js";
+import { type Finding, findingOf, warning } from "../values/findings.js";
 import { abbreviate } from "./diff.js";
 import { isReserved } from "./parameters.js";
 
@@ -46,7 +46,7 @@ export function findDrift(
   const closed = lostRules(primary, own);
   if (closed.length > 0) {
     const finding = ruleFinding(`pg_hba.conf rejects clients that ${other} admits`, ` with ${nameRules(closed)}`);
-    findings.push(isElectable ? { ...finding, level: "error", blocks: ["switchover"] } : finding);
+    findings.push(isElectable ? findingOf({ refusesSwitchover: true }, { ...finding, level: "error" }) : finding);
   } else {
     const difference = describeRules(sharedRules(own), sharedRules(primary));
     if (difference !== null) findings.push(ruleFinding(`pg_hba.conf differs from ${other}`, `: ${difference}`));

@@ -34,6 +34,9 @@ const rules = {
   // 1. The source must not be suspected of damage, because this node may have the last good data
   // (`../server/last-copy.ts`).
   "trusted-source": (input) => isGuarded(input) && !isAwaited(input),
+  // A re-clone also needs the facts behind that verdict to be current. A rewind does not wait for them, because a bug in the
+  // checks would then leave every former primary out of the cluster.
+  "known-facts": (input) => isGuarded(input) && needsReclone(input),
   // 2. A retry must wait. This check always fails, so the attempt is put off for as long as the rule applies.
   "retry-delay": (input) => isRetry(input) && input.uptimeMs < retryRejoinMs,
   // 3. Neither node may lack a volume, unless an operator asked for the re-clone.

@@ -1,5 +1,6 @@
 /** Decides from another member's view whether a node whose data directory was emptied may clone the cluster. */
 
+import { areKnown } from "../values/node-facts.js";
 import type { Token } from "../values/token.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
 import { leadingMember, whyNoQuorum } from "../view/progress.js";
@@ -30,6 +31,9 @@ export function judgeReclone(
     return wait("the cluster has no primary to clone");
   }
   if (!view.members.some(({ name }) => name === node.name)) return { kind: "removed" };
+  if (!areKnown(source.facts)) {
+    return wait(`it has no current results of the checks on "${source.name}"; if that lasts, run "pg_replica doctor"`);
+  }
   // Do not clone a source that lacks a volume. That would replace this node's tablespaces, which may be the last to
   // have that data.
   if (source.facts?.lacksVolume) {

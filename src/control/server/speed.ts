@@ -4,7 +4,7 @@
  */
 
 import type { Millis } from "../../raft/types.js";
-import { type Finding, warning } from "../values/findings.js";
+import { type Finding, findingOf, warning } from "../values/findings.js";
 import { type Lsn, parseLsn } from "../values/lsn.js";
 
 /** A promotion makes dozens of flushes, so it takes many seconds if each takes this long. */
@@ -17,9 +17,13 @@ const longReplayMs = 30_000;
 /** Assumed while replay stands still, because a failover ends a pause and terminates conflicting queries. */
 const usualReplayBytesPerMs = 50_000;
 
+function slowness(subject: string, problem: string, fix: string): Finding {
+  return findingOf({ isSlow: true }, warning("speed", subject, problem, fix));
+}
+
 export function slowVolumeFinding(name: string): Finding {
   const problem = `test writes to ${name} take more than ${slowWriteMs} ms`;
-  return warning("speed", name, problem, "Check this node's storage and its kernel log.");
+  return slowness(name, problem, "Check this node's storage and its kernel log.");
 }
 
 /** @param candidate null if no standby can take over now */
@@ -56,7 +60,7 @@ export class CommitSpeed {
   findings(nowMs: Millis, candidate: () => string | null): Finding[] {
     if (this.#slow === null || nowMs - this.#slow.sinceMs < lastingMs) return [];
     const problem = `the primary is slow: a commit takes ${roughly(this.#slow.lastMs)} or more`;
-    return [warning("speed", "commits", problem, replacementAdvice(candidate()))];
+    return [slowness("commits", problem, replacementAdvice(candidate()))];
   }
 }
 
@@ -92,6 +96,6 @@ export class ReplaySpeed {
     const neededMs = Number(last.received - last.replayed) / (bytesPerMs > 0 ? bytesPerMs : usualReplayBytesPerMs);
     if (neededMs < longReplayMs) return [];
     const problem = `it needs ${roughly(neededMs)} or more to replay the WAL that it has received`;
-    return [warning("speed", "replay", problem, "Check this node's storage and load, or wait until it has caught up.")];
+    return [slowness("replay", problem, "Check this node's storage and load, or wait until it has caught up.")];
   }
 }

@@ -2,6 +2,7 @@
 
 import type { NodeId } from "../../raft/types.js";
 import { describeError } from "../errors.js";
+import { blamesOthers, flagNames, mergeFacts, type NodeFacts } from "./node-facts.js";
 
 /** src/cli/inspect/checks.ts describes each. */
 export type CheckName =
@@ -80,8 +81,10 @@ export interface Finding {
   readonly fix: string;
   /** Present if `problem` or `fix` can repeat part of an access rule. HTTP clients get this text instead of both. */
   readonly publicProblem?: string;
-  /** On a warning about a line that a reload rejects, although it would not prevent a start. Other nodes ignore it. */
-  readonly isRejectedLine?: true;
+  /** Set if a reload rejects the line or file, whether or not that would prevent a start. Other nodes ignore it. */
+  readonly isRejectedByReload?: true;
+  /** What the monitor has established, from `findingOf`. Gossip and views have these facts beside the findings instead. */
+  readonly facts?: NodeFacts;
 }
 
 export interface PlacedFinding extends Finding {
@@ -113,8 +116,50 @@ export interface Readiness {
   readonly hbaRevision: number;
 }
 
+/** The operations that each fact rules out. Only `findingOf` may put them into a finding. */
+function operationsBlockedBy(facts: NodeFacts): Operation[] {
+  const isBlocked = {
+    voting: facts.cannotVote,
+    promotion: facts.cannotBePromoted,
+    replication: facts.cannotReplicate ?? facts.cannotReplicateFrom,
+    reads: facts.cannotServeReads,
+    connection: facts.closedPorts,
+    switchover: facts.refusesSwitchover && !facts.losesSlots,
+    slots: facts.losesSlots,
+  } satisfies Partial<Record<Operation, unknown>>;
+  return Object.entries(isBlocked).flatMap(([operation, holds]) => (holds ? (operation as Operation) : []));
+}
+
+/**
+ * Derives a finding from the facts that a monitor has established. Decisions read only `facts`.
+ * @param shown how people see them, with any operations that fail for a reason that is not a fact, such as "restart"
+ */
+export function findingOf(facts: NodeFacts, shown: Omit<Finding, "blocks"> & Partial<Finding>): Finding {
+  const blocks = [...new Set([...(shown.blocks ?? []), ...operationsBlockedBy(facts)])];
+  const peer = facts.cannotReplicateFrom?.[0];
+  return { ...shown, blocks, ...(peer !== undefined && { peer }), facts };
+}
+
+/** Collects the facts from which these findings were derived. */
+export function factsOf(findings: readonly Finding[]): NodeFacts {
+  return mergeFacts(findings.flatMap(({ facts }) => facts ?? []));
+}
+
+/** Returns one finding for each flag that holds, and then those about other members. Together they explain all facts. */
+export function evidenceIn(findings: readonly Finding[]): Finding[] {
+  return [
+    ...flagNames.flatMap((name) => findings.find(({ facts }) => facts?.[name]) ?? []),
+    ...findings.filter(({ facts }) => blamesOthers(facts)),
+  ];
+}
+
 export function restartBlocker(check: CheckName, subject: string, problem: string, fix: string): Finding {
   return { check, level: "error", subject, blocks: ["restart"], problem, fix };
+}
+
+/** A `restartBlocker` in a file that the server also reads at each reload. */
+export function reloadBlocker(check: CheckName, subject: string, problem: string, fix: string): Finding {
+  return { ...restartBlocker(check, subject, problem, fix), isRejectedByReload: true };
 }
 
 export function warning(check: CheckName, subject: string, problem: string, fix: string): Finding {
@@ -124,6 +169,11 @@ export function warning(check: CheckName, subject: string, problem: string, fix:
 export function skipped(check: CheckName, cause: unknown, fix = "Try again later."): Finding {
   const problem = `not checked: ${describeError(cause)}`;
   return { check, level: "unknown", subject: check, blocks: [], problem, fix };
+}
+
+/** Takes the place of all findings of a node whose checks could not run. */
+export function unchecked(cause: unknown, fix?: string): Finding {
+  return findingOf({ isUnchecked: true }, skipped("node", cause, fix));
 }
 
 export function isProblem({ level }: Pick<Finding, "level">): boolean {
@@ -139,7 +189,7 @@ export function blockerOf(
   return findings?.find(({ blocks, peer }) => blocks.includes(operation) && (peer === undefined || peer === primary));
 }
 
-/** Returns the finding that `pg_replica compare` has left on a node whose data may be wrong. */
+/** Returns the finding that explains the fact `differs` to people. */
 export function differenceOf(findings: readonly Finding[] | undefined): Finding | undefined {
   return findings?.find(({ check }) => check === "compare");
 }

@@ -1,80 +1,88 @@
 /**
- * What a node's checks have established, as far as decisions depend on it. Gossip has all of these facts, but only a few
- * of the findings, which are for people.
+ * What a node's monitors have established, as far as decisions depend on it. A monitor states these facts, and `findingOf`
+ * derives the finding that people see. Gossip has all of the facts, but only a few of the findings.
  */
 
 import type { NodeId } from "../../raft/types.js";
-import type { Finding, Operation } from "./findings.js";
+
+/** Facts about the node itself. */
+export const flagNames = [
+  "cannotBePromoted",
+  "cannotVote",
+  "cannotServeReads",
+  // From any primary. Decisions ask `failsToFollow`.
+  "cannotReplicate",
+  // A planned switchover to this node would be refused, even if it can be promoted.
+  "refusesSwitchover",
+  // The reason for `refusesSwitchover` is a replication slot that the node could not take over.
+  "losesSlots",
+  // Its WAL receiver or replay hangs. That is not `cannotReplicate`, which would refuse the restart that cures it.
+  "isHung",
+  // A test write hangs or fails, so it could not stop its WAL receiver for an election either.
+  "cannotWrite",
+  // Its storage, its commits or its replay are slow, so its promotion would take long.
+  "isSlow",
+  // It cannot replay the WAL that it has received.
+  "hasDamagedWal",
+  // `pg_replica compare` has found that its data may be wrong.
+  "differs",
+  // A clone of this node would be incomplete, and would then count as intact.
+  "lacksVolume",
+  // After a crash of its server, an election would not wait for its last commits.
+  "cannotHandOverWal",
+  // Its agent has no background workers.
+  "usesLogin",
+  "hasLostAddress",
+  // Its server runs with earlier settings, because it did not start with the cluster configuration.
+  "hasFallenBack",
+  // A pooler that this primary serves could not follow some successor.
+  "wouldStrandPooler",
+  // Its collations differ from the primary's. Only a view states this, because it needs the gossip of both.
+  "sortsDifferently",
+  // A request for fresh checks has failed, or the node could not run them at that moment.
+  "isUnchecked",
+  // A monitor is failing. The facts that are present still count against the node, but others may be missing.
+  "areStale",
+] as const;
+
+/** Facts about other members. */
+interface Lists {
+  /** It cannot connect to their servers. */
+  readonly closedPorts?: readonly NodeId[];
+  readonly cannotReplicateFrom?: readonly NodeId[];
+  /** Their agents are running, but it cannot dial them. */
+  readonly undialed?: readonly string[];
+  /** It has first-hand evidence that their storage is damaged. */
+  readonly damagedSources?: readonly string[];
+}
+
+const listNames = ["closedPorts", "cannotReplicateFrom", "undialed", "damagedSources"] as const;
 
 /** A fact that does not hold is absent. */
-export type NodeFacts = { readonly [Name in keyof typeof flags]?: true } & {
-  readonly [Name in keyof typeof lists]?: readonly NonNullable<ReturnType<(typeof lists)[Name]>>[];
-};
+export type NodeFacts = { readonly [Name in (typeof flagNames)[number]]?: true } & Lists;
 
-function blocking(...operations: Operation[]) {
-  return ({ blocks, peer }: Finding) =>
-    peer === undefined && operations.some((operation) => blocks.includes(operation));
-}
-
-/** Facts about the node itself, each with the findings that establish it. */
-const flags = {
-  cannotBePromoted: blocking("promotion"),
-  cannotVote: blocking("voting"),
-  cannotServeReads: blocking("reads"),
-  /** From any primary. Decisions ask `failsToFollow`. */
-  cannotReplicate: blocking("replication"),
-  /** A planned switchover to this node would be refused, even if it can be promoted. */
-  refusesSwitchover: blocking("switchover", "slots"),
-  /** Its WAL receiver or replay hangs. That is not `cannotReplicate`, which would refuse the restart that cures it. */
-  isHung: ({ check, level }) => (check === "streaming" || check === "replay") && level === "error",
-  /** A test write hangs or fails, so it could not stop its WAL receiver for an election either. */
-  cannotWrite: ({ check }) => check === "storage",
-  /** Its storage, its commits or its replay are slow, so its promotion would take long. */
-  isSlow: ({ check }) => check === "speed",
-  /** It cannot replay the WAL that it has received. */
-  hasDamagedWal: ({ check, blocks }) => check === "replay" && blocks.includes("reads"),
-  /** `pg_replica compare` has found that its data may be wrong. */
-  differs: ({ check }) => check === "compare",
-  /** A clone of this node would be incomplete, and would then count as intact. */
-  lacksVolume: ({ check, level }) => check === "volume" && level === "error",
-  /** After a crash of its server, an election would not wait for its last commits. */
-  cannotHandOverWal: ({ check }) => check === "crash",
-  /** Its agent has no background workers. */
-  usesLogin: ({ check }) => check === "workers",
-  hasLostAddress: ({ check, level }) => check === "address" && level === "error",
-} satisfies Record<string, (finding: Finding) => boolean>;
-
-/** Facts about other members. Each function returns the member that the finding adds to the list. */
-const lists = {
-  /** It cannot connect to their servers. */
-  closedPorts: ({ blocks, peer }: Finding) => (blocks.includes("connection") ? peer : undefined),
-  cannotReplicateFrom: ({ blocks, peer }: Finding) => (blocks.includes("replication") ? peer : undefined),
-  /** Their agents are running, but it cannot dial them. */
-  undialed: ({ check, subject }: Finding) => (check === "link" ? subject : undefined),
-  /** It has first-hand evidence that their storage is damaged. */
-  damagedSources: ({ check, level, subject }: Finding) =>
-    check === "reclone" && level === "error" ? subject : undefined,
-};
-
-export const flagNames = Object.keys(flags) as Array<keyof typeof flags>;
-
-/** @param findings all of one node's findings */
-export function factsOf(findings: readonly Finding[]): NodeFacts {
-  const facts: Record<string, unknown> = {};
-  for (const name of flagNames) if (findings.some(flags[name])) facts[name] = true;
-  for (const [name, memberIn] of Object.entries(lists)) {
-    const members = new Set(findings.flatMap<NodeId | string>((finding) => memberIn(finding) ?? []));
-    if (members.size > 0) facts[name] = [...members];
+export function mergeFacts(stated: readonly NodeFacts[]): NodeFacts {
+  const merged: Record<string, unknown> = {};
+  for (const name of flagNames) if (stated.some((facts) => facts[name])) merged[name] = true;
+  for (const name of listNames) {
+    const members = new Set(stated.flatMap<NodeId | string>((facts) => facts[name] ?? []));
+    if (members.size > 0) merged[name] = [...members];
   }
-  return facts;
+  return merged;
 }
 
-/** Returns one finding for each flag that holds, and then those about other members. Together they give the same facts. */
-export function evidenceIn(findings: readonly Finding[]): Finding[] {
-  return [
-    ...flagNames.flatMap((name) => findings.find(flags[name]) ?? []),
-    ...findings.filter((finding) => Object.values(lists).some((memberIn) => memberIn(finding) !== undefined)),
-  ];
+export function blamesOthers(facts: NodeFacts | undefined): boolean {
+  return listNames.some((name) => facts?.[name] !== undefined);
+}
+
+/** The facts of a node whose checks are failing. Those about the node itself stand, and those about others are withdrawn. */
+export function staleFacts(last: NodeFacts | undefined): NodeFacts {
+  return { ...Object.fromEntries(flagNames.flatMap((name) => (last?.[name] ? [[name, true]] : []))), areStale: true };
+}
+
+/** True if the absence of a fact means that it does not hold. */
+export function areKnown(facts: NodeFacts | undefined): boolean {
+  return facts !== undefined && facts.areStale !== true;
 }
 
 export function findsPortClosed(facts: NodeFacts | undefined, member: NodeId): boolean {

@@ -1,6 +1,6 @@
 /** Checks that the program of each hook exists. Hooks are never run, and their arguments are never reported. */
 import { type HookCommands, hookNames, hooks } from "../../control/config/hooks.js";
-import { type Finding, warning } from "../../control/values/findings.js";
+import { type Finding, findingOf, warning } from "../../control/values/findings.js";
 import { programProblem, runProgram } from "../os/system.js";
 
 /** A shell word without expansions. */
@@ -21,7 +21,7 @@ export async function checkHooks(commands: HookCommands, pgdata: string): Promis
   for (const name of hookNames) {
     const { setting, blocksPromotion } = hooks[name];
     for (const finding of await checkHook(setting, commands[name], pgdata))
-      findings.push(blocksPromotion ? { ...finding, level: "error", blocks: ["promotion"] } : finding);
+      findings.push(blocksPromotion ? findingOf({ cannotBePromoted: true }, { ...finding, level: "error" }) : finding);
   }
   return findings;
 }

@@ -4,7 +4,7 @@
  */
 
 import { catalogGuard, isMemberSlot, walGuard } from "../../control/retention/slot-rules.js";
-import { type Finding, warning } from "../../control/values/findings.js";
+import { type Finding, findingOf, warning } from "../../control/values/findings.js";
 import type { Statements } from "../access/types.js";
 import { ownWorkers } from "../config/settings.js";
 
@@ -93,7 +93,7 @@ function checkSlots({ maxSlots, inRecovery, slots }: ResourceUse, userSlots: num
     return [shortage("max_replication_slots", needed, problem)];
   }
   const finding = shortage("max_replication_slots", needed, `${prefix}, and has no slot for some of the other nodes`);
-  return [{ ...finding, level: "error", blocks: inRecovery ? ["promotion"] : [] }];
+  return [findingOf(inRecovery ? { cannotBePromoted: true } : {}, { ...finding, level: "error" })];
 }
 
 function checkSenders({ maxSenders }: ResourceUse, consumers: number, otherNodes: number): Finding[] {

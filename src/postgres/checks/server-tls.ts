@@ -2,7 +2,7 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { type Finding, restartBlocker, warning } from "../../control/values/findings.js";
+import { type Finding, reloadBlocker, warning } from "../../control/values/findings.js";
 import { isOwnAuthority, parseCertificates } from "../../storage/certificates.js";
 import { readText } from "../../storage/limited-read.js";
 import type { Installation, StartSettings } from "../config/start-settings.js";
@@ -30,7 +30,7 @@ export async function checkServerTls({ pgdata }: Installation, values: StartSett
   if (!isOn(values, "ssl")) return [];
   const path = (setting: Setting) => resolve(pgdata, values.get(setting) ?? defaults[setting]);
   const blocker = (setting: Setting, problem: string, fix = `Restore the file, or correct ${setting}.`) =>
-    restartBlocker("restart", setting, `file "${path(setting)}" (${setting}) ${problem}`, fix);
+    reloadBlocker("restart", setting, `file "${path(setting)}" (${setting}) ${problem}`, fix);
 
   const findings: Finding[] = [];
   for (const setting of (Object.keys(defaults) as Setting[]).filter((name) => values.get(name) || defaults[name])) {

@@ -6,7 +6,7 @@
 import { realpath } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { entriesOf, fieldsOf } from "../../control/hba/syntax.js";
-import { type Finding, restartBlocker, warning } from "../../control/values/findings.js";
+import { type Finding, findingOf, reloadBlocker, warning } from "../../control/values/findings.js";
 import { readText } from "../../storage/limited-read.js";
 import type { Inspect } from "../access/types.js";
 import { authFilePath, contentLines, type Installation, type StartSettings } from "../config/start-settings.js";
@@ -39,7 +39,7 @@ export async function checkConfigurationSyntax(
   if (findings.length > 0) return findings;
   const fix = `Run "postgres -C port -D ${dirname(configFile)}" to see the error.`;
   return [
-    restartBlocker("configuration", "config_file", `PostgreSQL rejects the configuration in "${configFile}"`, fix),
+    reloadBlocker("configuration", "config_file", `PostgreSQL rejects the configuration in "${configFile}"`, fix),
   ];
 }
 
@@ -49,16 +49,16 @@ async function interpret(message: string, { locations }: StartSettings): Promise
     /^(?:syntax error|unrecognized configuration parameter "[^"]*") in file "(.*?)" line \d+/.exec(message) ?? [];
   if (problem !== undefined && file !== undefined) return rejectedLine(name ?? "config_file", problem, file);
   if (/^could not open configuration (file|directory)|could not access the server configuration file/.test(message)) {
-    return restartBlocker("configuration", "config_file", message, "Restore it, or remove the line that includes it.");
+    return reloadBlocker("configuration", "config_file", message, "Restore it, or remove the line that includes it.");
   }
   if (name === undefined) return null;
-  return restartBlocker("configuration", name, invalidValue(name, locations), correctLine);
+  return reloadBlocker("configuration", name, invalidValue(name, locations), correctLine);
 }
 
 const correctLine = "Correct or remove the line, then reload.";
 
 function rejectedByReload(check: "configuration" | "ident", subject: string, problem: string): Finding {
-  return { ...warning(check, subject, problem, correctLine), isRejectedLine: true };
+  return { ...warning(check, subject, problem, correctLine), isRejectedByReload: true };
 }
 
 export function invalidValue(name: string, locations: StartSettings["locations"]): string {
@@ -67,14 +67,16 @@ export function invalidValue(name: string, locations: StartSettings["locations"]
 
 /** Such a line makes PostgreSQL discard every reload. A failover needs a reload, so the agent must be able to disable it. */
 async function rejectedLine(subject: string, problem: string, file: string): Promise<Finding> {
-  const finding = restartBlocker("configuration", subject, problem, correctLine);
+  const finding = reloadBlocker("configuration", subject, problem, correctLine);
   // The agent writes a backup and replaces the file by renaming, so the directory's permissions decide.
   if ((await pathProblem(dirname(await realpath(file)), "writable", "directory")) === null) return finding;
-  return {
-    ...finding,
-    blocks: ["restart", "promotion", "replication"],
-    problem: `${problem}; the file's directory is not writable by the server's user, so a failover cannot comment out the line`,
-  };
+  return findingOf(
+    { cannotBePromoted: true, cannotReplicate: true },
+    {
+      ...finding,
+      problem: `${problem}; the file's directory is not writable by the server's user, so a failover cannot comment out the line`,
+    },
+  );
 }
 
 /** Checks the parameters of loaded extensions, which `postgres -C` accepts with any value. */
@@ -96,7 +98,7 @@ export async function checkExtensionSettings(inspect: Inspect, { locations }: St
       );
     // Other extensions fall back to the default value; pg_replica refuses to start.
     const problem = invalidValue(name, locations);
-    if (/^pg_replica\./i.test(name)) return restartBlocker("configuration", name, problem, correctLine);
+    if (/^pg_replica\./i.test(name)) return reloadBlocker("configuration", name, problem, correctLine);
     return rejectedByReload("configuration", name, problem);
   });
 }
@@ -133,7 +135,7 @@ function describeRow({ line, file, error }: AuthRow, path: string): string {
 
 /** Only a running server can parse the entries, and only those of the file that it was started with. */
 export async function checkHba({ path, text }: AuthFile, inspect: Inspect | null): Promise<Finding[]> {
-  const blocker = (problem: string, fix: string) => restartBlocker("hba", "hba_file", problem, fix);
+  const blocker = (problem: string, fix: string) => reloadBlocker("hba", "hba_file", problem, fix);
   if (text === null)
     return [blocker(`could not read "${path}"`, "Restore the file and make it readable by the server's user.")];
   if (contentLines(text).length === 0) return [blocker(`"${path}" contains no entries`, "Restore its entries.")];

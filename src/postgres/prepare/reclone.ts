@@ -117,7 +117,7 @@ export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: strin
   });
   forgetDamagedSource(rejoin.stateDir, source.node);
   if (isDamageAccepted(rejoin.stateDir)) intent = { ...asked, isRequested: true };
-  await requireTurn(rejoin, intent, source, reason);
+  await requireClearance(rejoin, intent, source, reason);
   rejoin.options.log("warning", `full copy: ${reason.replace(/\s*\n\s*/g, " ")}`);
   await keepDivergedWal(rejoin, intent, source);
   const layout = await planLayout(rejoin, source);
@@ -181,14 +181,16 @@ async function awaitDecision(rejoin: Rejoin, intent: RejoinIntent, source: Sourc
 }
 
 /**
- * Postpones a rewind that has turned into a re-clone, unless another standby is already back. Standbys take turns to
- * re-clone but not to rewind, so the agent must request the re-clone again in its turn.
+ * Postpones a rewind that has turned into a re-clone, so that the agent requests the re-clone once it has passed its checks.
+ * Standbys take turns to re-clone but not to rewind. This one needs no turn if another standby is already back.
  */
-async function requireTurn(rejoin: Rejoin, intent: RejoinIntent, source: Source, reason: string): Promise<void> {
-  if (!intent.copyNeedsTurn || !rejoin.isIntact() || (await findStandbys(rejoin, intent, source)).length > 0) return;
+async function requireClearance(rejoin: Rejoin, intent: RejoinIntent, source: Source, reason: string): Promise<void> {
+  if (!rejoin.isIntact()) return;
+  const lacksTurn = intent.copyNeedsTurn && (await findStandbys(rejoin, intent, source)).length === 0;
+  if (!lacksTurn && !intent.copyNeedsChecks) return;
   notePostponed(rejoin.stateDir, intent.token, "copy-failed");
-  const message = `this node needs a re-clone, and must take turns with the other standbys: ${reason}`;
-  throw new PrepareError("PREPARE_SOURCE_NOT_READY", message);
+  const duty = lacksTurn ? "take turns with the other standbys" : `first learn whether ${source.node} is sound`;
+  throw new PrepareError("PREPARE_SOURCE_NOT_READY", `this node needs a re-clone, and must ${duty}: ${reason}`);
 }
 
 function clonesOnlyPrimary(request: CloneRequest): boolean {

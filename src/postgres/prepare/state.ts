@@ -33,6 +33,7 @@ const intentSchema = v.object({
   suspects: v.exactOptional(v.array(v.string())),
   isRequested: v.exactOptional(v.boolean()),
   copyNeedsTurn: v.exactOptional(v.boolean()),
+  copyNeedsChecks: v.exactOptional(v.boolean()),
   cloneSource: v.exactOptional(v.string()),
   node: v.exactOptional(v.string()),
   clusterId: v.exactOptional(v.string()),
@@ -44,7 +45,11 @@ const intentSchema = v.object({
   major: v.exactOptional(v.number()),
   hold: v.exactOptional(v.string()),
 });
-const noteSchema = v.object({ token: v.string(), unfinished: v.optional(v.string()) });
+const noteSchema = v.object({
+  token: v.string(),
+  unfinished: v.optional(v.string()),
+  source: v.optional(v.object({ node: v.string() })),
+});
 
 const intentFile = "rejoin.json";
 const layoutFile = "rejoin.layout";
@@ -183,8 +188,8 @@ export interface RejoinNote {
   readonly unfinished: string | null;
   /** Set if a re-clone has failed under this token, including one that replaced a rewind. */
   readonly hasRecloneFailed?: true;
-  /** Set if that re-clone failed on a bad checksum. */
-  readonly isSourceDamaged?: true;
+  /** The name of the source, if that re-clone failed on a bad checksum. */
+  readonly damagedSource?: string;
 }
 
 /**
@@ -195,13 +200,13 @@ export function readRejoinNote(stateDir: string): RejoinNote | null {
   for (const ending of endings) {
     const found = readStateFile(join(stateDir, noteFile(ending)), noteSchema, "PREPARE_BAD_INTENT");
     if (found === null) continue;
-    const { token, unfinished = null } = found;
+    const { token, unfinished = null, source } = found;
     return {
       ending,
       token,
       unfinished,
       ...(wasPostponed(stateDir, token, "copy-failed") && { hasRecloneFailed: true }),
-      ...(wasPostponed(stateDir, token, "source-damaged") && { isSourceDamaged: true }),
+      ...(source && wasPostponed(stateDir, token, "source-damaged") && { damagedSource: source.node }),
     };
   }
   return null;

@@ -265,12 +265,14 @@ describe("prepare", () => {
 
       await node.ask(source, { method: "rebuild" });
       assert.match((await node.prepare()).text, new RegExp(`keeps its data: the source has damaged pages: .*${path}`));
-      assert.deepEqual([hasDamage(), readRejoinNote(node.stateDir)?.isSourceDamaged], [false, true]);
+      assert.deepEqual([hasDamage(), readRejoinNote(node.stateDir)?.damagedSource], [false, source.name]);
       await assert.rejects(runTrialBackup({ bindir }, source.dsn, major, 0), { name: "DamagedPagesError" });
       await runTrialBackup({ bindir }, source.dsn, major, 0, true);
 
       await node.ask(source, { method: "rebuild", copyNeedsTurn: true });
       assert.match((await node.prepare()).text, /postponing the rejoin: .* must take turns/);
+      await node.ask(source, { method: "rebuild", copyNeedsChecks: true });
+      assert.match((await node.prepare()).text, /postponing the rejoin: .* must first learn whether \S+ is sound/);
 
       await node.ask(source, { method: "rebuild", isRequested: true });
       assert.deepEqual([(await node.prepare()).action, hasDamage()], ["rebuilt", true]);

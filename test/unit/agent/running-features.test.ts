@@ -10,7 +10,7 @@ import { steadyCluster } from "../control/fixtures.js";
 
 const listed = agentFeatures.parts;
 
-function agentWith(rules: Pick<AgentFeature, "isInUse" | "hasLeftovers">) {
+function agentWith(rules: Pick<AgentFeature, "isInUse" | "hasLeftovers" | "protectsData">) {
   const seen = { loads: 0, polls: 0, isActive: true, isBroken: false, warnings: 0 };
   const running = { node: {}, poll: () => seen.polls++, pollEveryMs: 500, hasWork: () => seen.isActive };
   const load = once(async () => {
@@ -66,6 +66,23 @@ test("a drain waits for a feature that is loading, whose job then lasts only whi
   seen.isActive = false;
   await pass(5000);
   assert.deepEqual([seen.loads, seen.polls], [1, 4]);
+});
+
+test("the node's facts are stale while a feature that protects data is starting or failing", async () => {
+  const { seen, features, pass } = agentWith({ isInUse: () => true, protectsData: true });
+  seen.isBroken = true;
+  features.stateChanged();
+  assert.equal(features.areFactsStale, true, "it is starting");
+  await pass(500);
+  assert.equal(features.areFactsStale, true, "it has failed");
+  seen.isBroken = false;
+  await pass(70_000);
+  assert.equal(features.areFactsStale, false);
+
+  const other = agentWith({ isInUse: () => true });
+  other.seen.isBroken = true;
+  await other.pass(1000);
+  assert.equal(other.features.areFactsStale, false);
 });
 
 test("a feature that fails to load is reported once, blocks no switchover, and starts when it can", async () => {

@@ -1,7 +1,7 @@
 /** Small builders for the tests of the control plane: a cluster that is driven by real commands only. */
-import { factsOf } from "../../../src/control/values/node-facts.js";
 import "../../support/features.js";
 import assert from "node:assert/strict";
+import { completeFindings } from "../../../src/control/api/older-releases.js";
 import { applyCommand } from "../../../src/control/consensus/state.js";
 import type { LeaderInput, NodeInput } from "../../../src/control/failover/decisions.js";
 import type { Gossip } from "../../../src/control/peers/gossip.js";
@@ -10,6 +10,7 @@ import { emptyControlState } from "../../../src/control/state/control-state.js";
 import type { CommandBody, Outcome } from "../../../src/control/state/entries.js";
 import type { Member } from "../../../src/control/state/member.js";
 import type { Report } from "../../../src/control/state/promotion.js";
+import { factsOf } from "../../../src/control/values/findings.js";
 import type { Token } from "../../../src/control/values/token.js";
 
 export const tags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
@@ -147,7 +148,7 @@ export function gossip(id: number, change: Partial<Gossip> = {}): Gossip {
     pendingRestart: false,
     applied: 1,
     lease: null,
-    ...(change.readiness && { facts: factsOf(change.readiness.findings) }),
+    ...(change.readiness && { facts: factsOf(completeFindings(change.readiness.findings)) }),
     ...change,
   };
 }

@@ -1,6 +1,7 @@
 /** A view of a healthy three-node cluster a, b, c with a as the primary, as node `name` sees it; tests change it. */
-import { factsOf } from "../../../src/control/values/node-facts.js";
 import "../../support/features.js";
+import { completeFindings } from "../../../src/control/api/older-releases.js";
+import { factsOf } from "../../../src/control/values/findings.js";
 import type { MemberView, NodeView } from "../../../src/control/view/node-view.js";
 
 const tags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
@@ -32,7 +33,7 @@ export function fakeMember(id: number, name: string, changes: Partial<MemberView
     version: "0.1.0",
     upstream: primary || changes.role === "stopped" ? null : "a",
     leaseRemainingMs: primary ? 2400 : null,
-    facts: factsOf(changes.findings ?? []),
+    facts: factsOf(completeFindings(changes.findings ?? [])),
     ...changes,
   };
 }

@@ -148,6 +148,15 @@ it("pledges survive, and damage to them halts", async (t) => {
   const state = { ...emptyNodeState, pledge: "4.17", pointedAt: "3.9" };
   await writeNodeState(dir, state);
   assert.deepEqual(await readNodeState(dir), state);
+  for (const suspicion of [
+    { cause: "pages", source: "a" },
+    { cause: "shared-wal", source: "a", lsn: "1/A0" },
+  ] as const) {
+    await writeNodeState(dir, { ...state, suspicion });
+    assert.deepEqual(await readNodeState(dir), { ...state, suspicion });
+  }
+  await writeNodeState(dir, { ...state, suspicion: undefined });
+  assert.deepEqual(await readNodeState(dir), state);
   const path = join(dir, "node-state");
   await writeFile(path, (await readFile(path, "utf8")).replace("4.17", "4.16"));
   await assert.rejects(readNodeState(dir), { code: "STORAGE_CORRUPT" });

@@ -1,6 +1,7 @@
 /** Chooses the nodes of a rolling restart, their order and the steps. */
 
 import type { RestartPlan, RestartStep } from "../../../control/state/operations/rolling-restart.js";
+import { factsOf } from "../../../control/values/findings.js";
 import type { MemberView, NodeView } from "../../../control/view/node-view.js";
 import {
   leadingMember,
@@ -149,7 +150,7 @@ function whyNotSuccessor(view: NodeView, member: MemberView): string | null {
 
 /** What commands/preflight.ts holds against the candidate of a switchover. */
 function wouldBeRefused({ facts = {}, mismatches = [] }: MemberView): boolean {
-  return facts.cannotBePromoted || facts.refusesSwitchover || mismatches.some(({ check }) => check === "collation");
+  return facts.cannotBePromoted || facts.refusesSwitchover || factsOf(mismatches).sortsDifferently === true;
 }
 
 /** Returns the standbys that can take over, the best first. */

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { isIP } from "node:net";
 import { bracketed } from "../../../control/api/view.js";
 import type { AgentConfig } from "../../../control/config/agent-config.js";
-import { type Finding, warning } from "../../../control/values/findings.js";
+import { type Finding, findingOf, warning } from "../../../control/values/findings.js";
 import type { NodeView } from "../../../control/view/node-view.js";
 import { isLocalAddress } from "../../../postgres/checks/startup.js";
 import { parseConninfo, withParameters } from "../../../postgres/client/conninfo.js";
@@ -95,7 +95,7 @@ export async function checkListener(
 }
 
 function addressError(nodeId: string, problem: string, fix: string): Finding {
-  return { ...warning("address", nodeId, problem, fix), level: "error" };
+  return findingOf({ hasLostAddress: true }, { ...warning("address", nodeId, problem, fix), level: "error" });
 }
 
 /** A witness has no server, so its Raft port stands in. */

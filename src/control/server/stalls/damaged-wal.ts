@@ -6,7 +6,7 @@
  */
 import type { Millis } from "../../../raft/types.js";
 import type { Stalls } from "../../failover/decisions.js";
-import type { Finding } from "../../values/findings.js";
+import { type Finding, findingOf } from "../../values/findings.js";
 import { localWalEnd, type StandbySample } from "./standby-sample.js";
 import { StallTimer } from "./timer.js";
 
@@ -35,13 +35,13 @@ export class DamageWatch {
   /** Lasts until replay advances. */
   get finding(): Finding | null {
     if (this.damage === null) return null;
-    return {
+    const facts = { hasDamagedWal: true, isHung: true, cannotBePromoted: true, cannotServeReads: true } as const;
+    return findingOf(facts, {
       check: "replay",
       level: "error",
       subject: "WAL replay",
-      blocks: ["promotion", "reads"],
       problem: `its WAL is damaged after ${this.damage.lsn}, and replay cannot continue`,
       fix: 'Check the WAL volumes of this node and its upstream. If the agent does not repair it within a minute, restart this node or run "pg_replica reinit".',
-    };
+    });
   }
 }

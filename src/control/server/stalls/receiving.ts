@@ -1,7 +1,7 @@
 /** Detects a standby that receives nothing although its upstream has more WAL. */
 import type { Millis } from "../../../raft/types.js";
 import type { Stalls } from "../../failover/decisions.js";
-import { type Finding, warning } from "../../values/findings.js";
+import { type Finding, findingOf, warning } from "../../values/findings.js";
 import type { Lsn } from "../../values/lsn.js";
 import { compareLsn } from "../../values/lsn.js";
 import { localWalEnd, type StandbySample, waitsForWal } from "./standby-sample.js";
@@ -21,7 +21,10 @@ const receivesNothing = warning(
 function cannotExit(pid: number): Finding {
   const problem = `its WAL receiver (PID ${pid}) neither receives WAL nor exits`;
   const fix = "Check this node's WAL volume and the state of that process, and then restart the node.";
-  return { ...warning("streaming", "WAL receiver", problem, fix), level: "error", blocks: ["promotion"] };
+  return findingOf(
+    { isHung: true, cannotBePromoted: true },
+    { ...warning("streaming", "WAL receiver", problem, fix), level: "error" },
+  );
 }
 
 export class ReceivingWatch {

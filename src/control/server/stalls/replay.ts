@@ -6,7 +6,7 @@
  * the operator's to end.
  */
 import type { Millis } from "../../../raft/types.js";
-import { type Finding, warning } from "../../values/findings.js";
+import { type Finding, findingOf, warning } from "../../values/findings.js";
 import type { Lsn } from "../../values/lsn.js";
 import { compareLsn } from "../../values/lsn.js";
 import { localWalEnd, type StandbySample, waitsForWal } from "./standby-sample.js";
@@ -84,5 +84,5 @@ function stalled(cause: string, fix: string): Finding {
 }
 
 function hung(cause: string, fix: string): Finding {
-  return { ...stalled(cause, fix), level: "error", blocks: ["promotion"] };
+  return findingOf({ isHung: true, cannotBePromoted: true }, { ...stalled(cause, fix), level: "error" });
 }

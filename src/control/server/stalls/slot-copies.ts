@@ -5,7 +5,7 @@
 import type { Millis } from "../../../raft/types.js";
 import { type LocalSlot, slotNamed } from "../../retention/slot-rules.js";
 import type { SlotState } from "../../state/retention.js";
-import { type Finding, warning } from "../../values/findings.js";
+import { type Finding, findingOf, warning } from "../../values/findings.js";
 import type { Lsn } from "../../values/lsn.js";
 import { compareLsn } from "../../values/lsn.js";
 import { forOver, StallTimer, stallLimitMs } from "./timer.js";
@@ -22,14 +22,16 @@ export interface SlotsSample {
 }
 
 /** The chosen node lists and writes its slots before it leaves recovery. */
-const unlisted: Finding = {
-  check: "slotsync",
-  level: "error",
-  subject: "replication slots",
-  blocks: ["promotion"],
-  problem: `its server has not listed its replication slots ${forOver(stallLimitMs)}`,
-  fix: "See this node's server log, and then restart the node.",
-};
+const unlisted = findingOf(
+  { cannotBePromoted: true },
+  {
+    check: "slotsync",
+    level: "error",
+    subject: "replication slots",
+    problem: `its server has not listed its replication slots ${forOver(stallLimitMs)}`,
+    fix: "See this node's server log, and then restart the node.",
+  },
+);
 
 export class SlotCopiesWatch {
   readonly #listing = new StallTimer();

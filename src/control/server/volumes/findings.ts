@@ -1,5 +1,6 @@
 /** Describes missing, outdated and nearly full volumes. */
-import { type Finding, type Operation, warning } from "../../values/findings.js";
+import { type Finding, findingOf, warning } from "../../values/findings.js";
+import type { NodeFacts } from "../../values/node-facts.js";
 import { fixedVolumes, isTablespace, type VolumeObservation, type VolumeRecord } from "./condition.js";
 
 const volumeCheck = "volume";
@@ -41,11 +42,14 @@ export function lossFinding(record: VolumeRecord, nodeName: string, isDisqualify
   }
   if (isDisqualifying) {
     const treatment = "the node counts as tagged nofailover and noloadbalance";
-    return { ...about, blocks: ["promotion"], problem: `${problem}, so ${treatment}`, fix: repairOf(record, nodeName) };
+    return findingOf(
+      { lacksVolume: true, cannotBePromoted: true },
+      { ...about, problem: `${problem}, so ${treatment}`, fix: repairOf(record, nodeName) },
+    );
   }
   const last = isTablespace(record.id) ? "drop the tablespace or restore a backup" : "restore a backup";
   const fix = `Mount the volume. If its data is lost, ${last}.`;
-  return { ...about, blocks: [], problem: `${problem}, and no other node has it`, fix };
+  return findingOf({ lacksVolume: true }, { ...about, problem: `${problem}, and no other node has it`, fix });
 }
 
 function repairOf({ id, condition }: VolumeRecord, nodeName: string): string {
@@ -59,24 +63,27 @@ function repairOf({ id, condition }: VolumeRecord, nodeName: string): string {
 export function unresponsiveFinding(): Finding {
   const problem = "a volume with a tablespace, the WAL or the data directory does not respond";
   const fix = "Check this node's mounts and its kernel log.";
-  return { check: volumeCheck, level: "error", subject: "volumes", blocks: ["promotion"], problem, fix };
+  return findingOf(
+    { lacksVolume: true, cannotBePromoted: true },
+    { check: volumeCheck, level: "error", subject: "volumes", problem, fix },
+  );
 }
 
 /** Short enough for `doctor` to wait. */
 export const stalledWriteMs = 3000;
 
 /** @param error why the test write has failed; null if it is still pending */
-export function stalledWriteFinding(name: string, blocks: readonly Operation[], error: string | null = null): Finding {
+export function stalledWriteFinding(name: string, consequences: NodeFacts = {}, error: string | null = null): Finding {
   const outcome = error === null ? `has taken more than ${stalledWriteMs / 1000} s` : `failed: ${error}`;
   const fix = "Check this node's storage and its kernel log.";
-  return {
+  const facts = { cannotWrite: true, cannotBePromoted: true, ...consequences } as const;
+  return findingOf(facts, {
     check: "storage",
     level: "error",
     subject: name,
-    blocks,
     problem: `a test write to ${name} ${outcome}`,
     fix,
-  };
+  });
 }
 
 /** The text omits the amount, because every change in it would be gossiped. */

@@ -24,5 +24,6 @@ export const compareAgent: AgentFeature = {
   name: "comparisons",
   commands: ["readForComparison", "recordDifferences"],
   load: once(async () => (await import("./running.js")).code),
+  protectsData: true,
   hasLeftovers: ({ access }) => (access.hasDifferences ? Promise.resolve(access.hasDifferences()) : null),
 };

@@ -1,6 +1,6 @@
 /** The differences that a node remembers, and the finding that reports them. */
 
-import type { Finding } from "../../../control/values/findings.js";
+import { type Finding, findingOf } from "../../../control/values/findings.js";
 
 declare module "../../../control/view/node-view.js" {
   interface NodeView {
@@ -52,13 +52,13 @@ export function differenceFindings(record: readonly Subject[], node: string): Fi
   const subjects = found.length > 0 ? found : record;
   const named = subjects.slice(0, namedInFinding).map(describeSubject).join(", ");
   const more = subjects.length > namedInFinding ? ` and ${subjects.length - namedInFinding} more` : "";
-  const finding = { check: "compare", subject: node, blocks: ["promotion"] } as const;
+  const facts = { differs: true, cannotBePromoted: true } as const;
   if (found.length === 0) {
     const problem = `its data may differ in ${named}${more}, because of a copy or move during its base backup`;
     const fix = `Run "pg_replica compare", which clears this if those databases are equal or have been dropped. Otherwise make sure that this node is a standby, and run "pg_replica reinit ${node} --source primary" while no database is copied or moved.`;
-    return [{ ...finding, level: "warning", problem, fix }];
+    return [findingOf(facts, { check: "compare", level: "warning", subject: node, problem, fix })];
   }
   const problem = `a comparison has found that its data differs from another node's or is unreadable, in ${named}${more}`;
   const fix = `Run "pg_replica compare", and follow its advice. Until you have saved the standbys' rows, do not query those tables on the primary, which can overwrite them.`;
-  return [{ ...finding, level: "error", problem, fix }];
+  return [findingOf(facts, { check: "compare", level: "error", subject: node, problem, fix })];
 }

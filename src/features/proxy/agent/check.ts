@@ -5,7 +5,7 @@
 
 import type { NodeContext } from "../../../agent/context.js";
 import { waitUntil, withTimeout } from "../../../agent/runtime/clock.js";
-import { type Finding, isProblem, skipped, warning } from "../../../control/values/findings.js";
+import { type Finding, findingOf, isProblem, skipped, warning } from "../../../control/values/findings.js";
 import type { LoginLimits, PoolerRoles } from "../process/roles.js";
 import { poolerRoleName } from "../state/keys.js";
 import { anySuccessor, type CheckAnswer, type CheckRequest } from "../state/route.js";
@@ -73,9 +73,18 @@ export class PoolerCheck {
     if (id !== this.id || !this.#awaited.delete(poolerId)) return;
     const findings = problems.map(({ level, successor, problem, fix }): Finding => {
       const peer = this.#options.state().members.find(({ name }) => name === successor)?.id;
-      const blocks = successor === anySuccessor || peer !== undefined ? ["switchover"] : [];
-      const finding = { check: "pooler", level, subject: pooler, blocks, problem: `pooler ${pooler} ${problem}`, fix };
-      return peer === undefined ? finding : { ...finding, peer };
+      const shown = {
+        check: "pooler",
+        level,
+        subject: pooler,
+        blocks: [],
+        problem: `pooler ${pooler} ${problem}`,
+        fix,
+      };
+      if (peer !== undefined) return findingOf({ wouldStrandPooler: true }, { ...shown, blocks: ["switchover"], peer });
+      return successor === anySuccessor
+        ? findingOf({ wouldStrandPooler: true, refusesSwitchover: true }, shown)
+        : shown;
     });
     this.#results.set(poolerId, { findings, poolLimit });
   }

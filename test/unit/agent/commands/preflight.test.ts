@@ -4,7 +4,13 @@ import type { CommandName } from "../../../../src/agent/api/table.js";
 import { ScheduledSwitchovers } from "../../../../src/agent/commands/schedule.js";
 import { CommandError } from "../../../../src/agent/errors.js";
 import type { Args } from "../../../../src/agent/requests/context.js";
-import { type Finding, type Operation, restartBlocker, warning } from "../../../../src/control/values/findings.js";
+import {
+  type Finding,
+  findingOf,
+  type Operation,
+  restartBlocker,
+  warning,
+} from "../../../../src/control/values/findings.js";
 import type { Status } from "../../../../src/raft/types.js";
 import { type Cluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { standbyCluster, tagNofailover } from "../../control/standby/builders.js";
@@ -54,8 +60,10 @@ function testCases(args: Args, cases: ReadonlyArray<readonly [what: string, fact
 describe("a readiness check", () => {
   test("runs on this node unless another is named", async () => {
     const { context, asked } = agent({ findings: { a: [typo], b: [noLoginTo(3)] } });
-    assert.deepEqual(await runCommand(context, "check", {}), [typo]);
-    assert.deepEqual(await runCommand(context, "check", { node: "b" }), [noLoginTo(3)]);
+    assert.deepEqual(await runCommand(context, "check", {}), [{ ...typo, facts: {} }]);
+    assert.deepEqual(await runCommand(context, "check", { node: "b" }), [
+      { ...noLoginTo(3), facts: { cannotReplicateFrom: [3] } },
+    ]);
     assert.deepEqual(asked, [["b", "check", {}]]);
   });
 
@@ -115,7 +123,7 @@ describe("a restart", () => {
 
 describe("a switchover to b", () => {
   const pooler = (peer?: number): Facts => ({
-    findings: { a: [{ ...blocking("switchover"), check: "pooler", ...(peer && { peer }) }] },
+    findings: { a: [findingOf({ wouldStrandPooler: true }, { ...blocking("switchover"), ...(peer && { peer }) })] },
   });
   testCases({ target: "b" }, [
     [
@@ -159,15 +167,12 @@ describe("a switchover to any node", () => {
 });
 
 describe("a switchover in a cluster with two collation versions", () => {
-  const mismatch = warning("collation", "c", "c sorts text by libc 2.36 and not 2.28", "Install the same version.");
+  const shown = warning("collation", "c", "c sorts text by libc 2.36 and not 2.28", "Install the same version.");
+  const mismatch = findingOf({ sortsDifferently: true }, shown);
   const mixed = { members: { c: { mismatches: [mismatch] } } };
   testCases({ target: "c" }, [
     ["if the named candidate differs from the primary", mixed, /^c sorts text by libc 2.36/],
-    [
-      "if only the candidate's clock differs",
-      { members: { c: { mismatches: [{ ...mismatch, check: "clock" }] } } },
-      null,
-    ],
+    ["if only the candidate's clock differs", { members: { c: { mismatches: [{ ...shown, check: "clock" }] } } }, null],
   ]);
   testCases({ target: "b" }, [["if only another standby differs", mixed, null]]);
   testCases({}, [

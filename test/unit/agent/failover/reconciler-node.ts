@@ -330,6 +330,15 @@ export class Node {
     this.gossip.set(id, { receivedAtMs: this.clock.now(), gossip: reported });
   }
 
+  /** Every node says, from now on, that its checks have found nothing. */
+  hearChecks(): void {
+    for (const { id } of this.state.members)
+      this.gossip.set(id, {
+        receivedAtMs: Number.POSITIVE_INFINITY,
+        gossip: gossip(id, { facts: {}, token: this.state.current }),
+      });
+  }
+
   /** The Raft leader confirms every renewal that was sent. */
   confirmAll(): void {
     for (const { token, stampNs } of this.renewals.splice(0)) this.lease.confirmed(token, stampNs);

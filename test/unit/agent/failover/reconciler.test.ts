@@ -945,6 +945,7 @@ test("a standby that stays past its primary's switch point is stopped to be rewo
 test("a standby is not re-cloned while an archive supplies the WAL that its primary lacks", async (t) => {
   const cluster = steadyCluster();
   const node = new Node(cluster, 2, { pointedAt: formatToken(cluster.first) }, { primaryConninfo: "host=a" });
+  node.hearChecks();
   node.oldestLsn = "0/900";
   node.server.follow = async () => undefined;
   let nowMs = performance.now();
@@ -1205,6 +1206,7 @@ test("a rejoin records an unfinished earlier one, so that abandoning it does not
       { rejoin: before, pledge: text },
       { replayLsn: "0/200", timeline: 2, markerToken },
     );
+    node.hearChecks();
     node.reconciler.kick();
     await waitForAgent("the node to stop for the rejoin", () => node.stops.length > 0);
     assert.equal(node.intents[0]?.token, text);
@@ -1273,6 +1275,7 @@ test("an abandoned rejoin is not retried immediately", async () => {
   const { cluster, text } = diverged();
   const seen = { replayLsn: "0/200", timeline: 2, markerToken: { term: 1, index: 3 } };
   const node = new Node(cluster, 1, { pledge: text }, seen, text);
+  node.hearChecks();
   node.reconciler.kick();
   await waitForAgent("the node to wait", () => node.log.has("waiting before the next"));
   assert.deepEqual(node.stops, []);
@@ -1284,6 +1287,7 @@ test("a server is not stopped for a rejoin before there is a primary to rejoin f
   const seen = { replayLsn: "0/200", timeline: 2, markerToken: { term: 1, index: 3 } };
   const node = new Node(cluster, 1, { pledge: text }, seen);
   node.whyNoPrimary = "connection refused";
+  node.hearChecks();
   node.reconciler.kick();
   await waitForAgent("the node to wait", () => node.log.has('cannot rejoin from node "b" yet: connection refused'));
   assert.deepEqual([node.stops, node.saved.rejoin], [[], "0.0"]);

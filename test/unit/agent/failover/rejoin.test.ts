@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Rejoiner } from "../../../../src/agent/failover/rejoin.js";
+import { applyRejoinOutcome, Rejoiner } from "../../../../src/agent/failover/rejoin.js";
 import { Shutdown } from "../../../../src/agent/server/shutdown.js";
 import type { LossClaim } from "../../../../src/control/failover/lineage/loss.js";
 import {
@@ -10,17 +10,27 @@ import {
   type RejoinCheck,
   type RejoinInput,
 } from "../../../../src/control/failover/rejoin-checks.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { unresponsiveFinding } from "../../../../src/control/server/volumes/findings.js";
 import type { Finding } from "../../../../src/control/values/findings.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { formatToken } from "../../../../src/control/values/token.js";
 import type { RejoinIntent } from "../../../../src/postgres/start-orders.js";
+import { emptyNodeState } from "../../../../src/storage/node-state.js";
+import type { NodeState } from "../../../../src/storage/types.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { heard } from "../../control/leader-fixtures.js";
 import { bodyOfType, FakeSupervisor } from "../fakes.js";
 import { failWith, hang, ScriptedNode, systemError } from "./scripted-node.js";
 
 const stopping = ["record", "intent", "stop"];
+
+const badPages = { suspicion: { cause: "pages", source: "b" } } as const;
+
+/** Gossip that never ages, in which nodes 1 and 2 have passed their checks unless `changes` says otherwise. */
+function checked(changes: Record<number, Partial<Gossip>> = {}) {
+  return new Map(heard({ 1: { facts: {} }, 2: { facts: {} }, ...changes }, -1e9));
+}
 
 /** Node 1 was the primary, and has diverged from its successor, node 2. */
 class FormerPrimary extends ScriptedNode {
@@ -37,9 +47,14 @@ class FormerPrimary extends ScriptedNode {
   isUrgent = false;
   postponedMs = 0;
 
-  constructor({ wasGivenUp = false, hasRecloneFailed = false, isSourceDamaged = false, gossip = new Map() } = {}) {
+  constructor({
+    wasGivenUp = false,
+    hasRecloneFailed = false,
+    nodeState = {} as Partial<NodeState>,
+    gossip = checked(),
+  } = {}) {
     const cluster = steadyCluster();
-    super(cluster, 1);
+    super(cluster, 1, nodeState);
     this.token = cluster.failover(2, cluster.first, 3, "0/200");
     this.loss = { token: this.token, lost: cluster.first, fromLsn: "0/200", endLsn: "0/300", timeline: 2 };
     const shutdown = new Shutdown({
@@ -60,7 +75,6 @@ class FormerPrimary extends ScriptedNode {
       ...this.context,
       rejoinGivenUp: wasGivenUp ? formatToken(this.token) : "",
       hasRecloneFailed,
-      isSourceDamaged,
       gossip,
       volumes: { whyNoRejoin: () => this.whyNoRejoin },
       network: {
@@ -109,7 +123,8 @@ const restart = { method: "restart", unpromotedOn: 2 } as const;
 const reclone = { method: "rebuild" } as const;
 const failedReclone = { wasGivenUp: true, hasRecloneFailed: true };
 const ofRewind: RejoinCheck[] = ["trusted-source", "volumes", "source-is-primary"];
-const afterFailedReclone: RejoinCheck[] = [...ofRewind, "source-can-be-cloned", "turn"];
+const ofReclone: RejoinCheck[] = ["trusted-source", "known-facts", "volumes", "source-is-primary"];
+const afterFailedReclone: RejoinCheck[] = [...ofReclone, "source-can-be-cloned", "turn"];
 
 for (const [subject, input, checks] of [
   ["a restart", inputOf(restart), ["volumes", "source-listens"]],
@@ -123,14 +138,18 @@ for (const [subject, input, checks] of [
   ["a repeated rewind", inputOf({}, { wasGivenUp: true }), ofRewind],
   ["a rewind that had turned into a re-clone", inputOf({}, failedReclone), afterFailedReclone],
   ["a rewind five minutes after a failed re-clone", inputOf({}, { ...failedReclone, uptimeMs: 300_000 }), ofRewind],
-  ["a re-clone", inputOf(reclone), [...ofRewind, "turn"]],
-  ["a re-clone before the primary opens", inputOf(reclone, { state: opening }), [...ofRewind, "turn"]],
-  ["a re-clone in a standby cluster", inputOf({ ...reclone, otherSources: [] }), ["trusted-source", "volumes", "turn"]],
+  ["a re-clone", inputOf(reclone), [...ofReclone, "turn"]],
+  ["a re-clone before the primary opens", inputOf(reclone, { state: opening }), [...ofReclone, "turn"]],
+  [
+    "a re-clone in a standby cluster",
+    inputOf({ ...reclone, otherSources: [] }),
+    ["trusted-source", "known-facts", "volumes", "turn"],
+  ],
   ["a re-clone after a restore", inputOf({ ...reclone, hold: "restore" }), ["volumes", "source-is-primary"]],
   [
     "a re-clone within 10 s of a failed one",
     inputOf(reclone, { ...failedReclone, uptimeMs: 9999 }),
-    ["trusted-source", "retry-delay", "volumes", "source-is-primary", "source-can-be-cloned", "turn"],
+    ["trusted-source", "known-facts", "retry-delay", "volumes", "source-is-primary", "source-can-be-cloned", "turn"],
   ],
   ["a reinit", inputOf(reclone, { ...failedReclone, uptimeMs: 0, isRecloneAsked: true }), ["source-is-primary"]],
 ] satisfies Array<[string, RejoinInput, RejoinCheck[]]>) {
@@ -202,7 +221,7 @@ test("a standby that lacks a volume is not offered as the source of a copy", asy
     [[unresponsiveFinding()], []],
   ]) {
     const readiness = { findings: findings as Finding[], hbaRevision: 0 };
-    const node = new FormerPrimary({ gossip: new Map(heard({ 3: { readiness } })) });
+    const node = new FormerPrimary({ gossip: checked({ 3: { readiness } }) });
     for (node.clock.nowMs of [0, 3000]) await node.rejoin({ method: "rebuild" });
     assert.deepEqual(
       node.intent?.candidates?.map((one) => one.node),
@@ -260,7 +279,7 @@ test("a reinit that arrives while a rewind is being prepared replaces the rewind
 });
 
 test("after a copy has failed on a checksum, only a reinit copies that primary", async () => {
-  const node = new FormerPrimary({ wasGivenUp: true, hasRecloneFailed: true, isSourceDamaged: true });
+  const node = new FormerPrimary({ wasGivenUp: true, hasRecloneFailed: true, nodeState: badPages });
   node.clock.nowMs = 3_600_000;
   for (const method of ["restart", "rewind", "rebuild"] as const) await node.rejoin({ method });
   assert.deepEqual(node.steps, []);
@@ -271,17 +290,76 @@ test("after a copy has failed on a checksum, only a reinit copies that primary",
 });
 
 test("a suspected primary that has not opened yet is a source for a rewind, but not for a re-clone", async () => {
-  const node = new FormerPrimary({ wasGivenUp: true, isSourceDamaged: true });
+  const node = new FormerPrimary({ wasGivenUp: true, nodeState: badPages });
   node.cluster.state = { ...node.cluster.state, phase: { kind: "granted", holder: 2 } };
   node.clock.nowMs = 3_600_000;
   await node.rejoin({ method: "rebuild" });
   assert.deepEqual(node.steps, []);
   await node.rejoin({ method: "rewind" });
-  assert.deepEqual(node.steps, stopping);
+  assert.deepEqual([node.steps, node.intent?.copyNeedsChecks], [stopping, true]);
+});
+
+test("a re-clone waits for stale facts and says so, until an operator asks for it", async () => {
+  const node = new FormerPrimary({ gossip: checked({ 2: { facts: { areStale: true } } }) });
+  const { recloneGuard } = node.rejoiner;
+  await node.rejoin({ method: "rebuild" });
+  assert.deepEqual([recloneGuard.findings, node.log.lines], [[], []]);
+  for (node.clock.nowMs of [3000, 6000]) await node.rejoin({ method: "rebuild" });
+  assert.deepEqual([node.steps, recloneGuard.wantsCopy], [[], false]);
+  assert.match(recloneGuard.findings[0]?.problem ?? "", /no current results of the checks on b$/);
+  assert.match(node.log.lines.join("\n"), /no current results .* "pg_replica reinit a"/);
+  node.rejoiner.isRecloneAsked = true;
+  await node.rejoin({ method: "rebuild" });
+  assert.deepEqual([node.steps, node.intent?.copyNeedsChecks], [stopping, undefined]);
+});
+
+test("a rewind does not wait for facts, but may turn into a re-clone only if they are known", async () => {
+  for (const [source, copyNeedsChecks] of [
+    [{}, true],
+    [{ facts: {} }, undefined],
+  ] as const) {
+    const node = new FormerPrimary({ gossip: checked({ 2: source }) });
+    await node.rejoin();
+    assert.deepEqual([node.steps, node.intent?.copyNeedsChecks], [stopping, copyNeedsChecks]);
+    assert.deepEqual(node.intent?.suspects, ["c"], "nothing is known about c");
+  }
+});
+
+test("a re-clone does not begin if the facts go stale while the lost commits are counted", async () => {
+  const gossip = checked();
+  const node = new FormerPrimary({ gossip });
+  node.during.count = () => gossip.delete(2);
+  await node.rejoin({ method: "rebuild", loss: node.loss });
+  assert.deepEqual([node.steps[0], node.intent], ["count", null]);
+});
+
+test("a suspicion of damaged WAL is stored once, and holds even if it cannot be stored", async () => {
+  const gossip = checked();
+  const node = new FormerPrimary({ gossip });
+  const report = (own: Partial<Gossip>) => {
+    for (const [id, one] of checked({ 1: { token: node.token, replayLsn: "0/200", ...own } })) gossip.set(id, one);
+  };
+  report({ facts: { hasDamagedWal: true } });
+  node.during.record = failWith(systemError("ENOSPC"));
+  await assert.rejects(node.rejoin({ method: "rebuild" }), /ENOSPC/);
+  node.during.record = undefined;
+  report({ facts: {} });
+  for (node.clock.nowMs of [1000, 2000]) await node.rejoin({ method: "rebuild" });
+  assert.deepEqual(node.steps, ["record", "record"]);
+  assert.deepEqual(node.record.suspicion, { cause: "wal", source: "b", lsn: "0/200" });
+});
+
+test("a bad checksum is stored with the outcome of the rejoin, until the node's data is replaced", () => {
+  const note = { token: "2.5", unfinished: null };
+  const suspecting = applyRejoinOutcome(emptyNodeState, { ...note, ending: "given-up", damagedSource: "b" });
+  assert.deepEqual(suspecting, { ...emptyNodeState, ...badPages });
+  for (const ending of ["given-up", "unchanged"] as const)
+    assert.deepEqual(applyRejoinOutcome(suspecting, { ...note, ending }), suspecting);
+  assert.deepEqual(applyRejoinOutcome(suspecting, { ...note, ending: "complete" }), emptyNodeState);
 });
 
 test("a re-clone waits while the only other standby rejoins, and a rewind may not turn into one", async () => {
-  const gossip = new Map(heard({ 3: { state: "rejoining" } }));
+  const gossip = checked({ 3: { state: "rejoining" } });
   const node = new FormerPrimary({ gossip });
   for (node.clock.nowMs of [0, 3000]) await node.rejoin({ method: "rebuild" });
   const { recloneGuard } = node.rejoiner;

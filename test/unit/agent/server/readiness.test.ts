@@ -3,13 +3,19 @@ import { test } from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
 import { checkDefaultPriority, checkLatency } from "../../../../src/agent/readiness-inputs.js";
 import { ReadinessMonitor } from "../../../../src/agent/server/readiness.js";
-import { type Finding, restartBlocker, warning } from "../../../../src/control/values/findings.js";
+import { type Finding, findingOf, restartBlocker, warning } from "../../../../src/control/values/findings.js";
 import { newMember, steadyCluster, tags } from "../../control/fixtures.js";
 
 const typo = restartBlocker("configuration", "work_men", "a typo", "Fix it.");
 
 async function start() {
-  const world = { nowMs: 0, transition: false, hbaRevision: 1, local: async (): Promise<Finding[]> => [] };
+  const world = {
+    nowMs: 0,
+    transition: false,
+    isFailing: false,
+    hbaRevision: 1,
+    local: async (): Promise<Finding[]> => [],
+  };
   const calls: string[] = [];
   const warnings: string[] = [];
   const probe = (name: string) => async () => {
@@ -26,6 +32,7 @@ async function start() {
       login: probe("login"),
     },
     observed: () => [],
+    areFactsStale: () => world.isFailing,
     peers: () => [{ member: { id: 2, ...newMember("b") }, hbaRevision: world.hbaRevision }],
     transition: () => world.transition,
     serverStopped: () => false,
@@ -123,12 +130,22 @@ test("gossip has the facts of all findings, and their evidence before more sever
   const link = warning("link", "b", "no answer", "Open the port.");
   const others = (count: number, finding: Finding) =>
     Array.from({ length: count }, (_, index) => ({ ...finding, subject: `s${index}` }));
-  world.local = async () => [...others(50, typo), link];
+  const undialed = (name: string) => findingOf({ undialed: [name] }, link);
+  world.local = async () => [...others(50, typo), undialed("b")];
   await monitor.check();
   assert.deepEqual(monitor.current.facts, { undialed: ["b"] });
   assert.deepEqual(monitor.current.readiness?.findings, [...others(11, typo), link]);
 
-  world.local = async () => others(20, link);
+  world.local = async () => others(20, link).map(({ subject }) => undialed(subject));
   await monitor.check();
   assert.deepEqual([monitor.current.facts?.undialed?.length, monitor.current.readiness?.findings.length], [20, 12]);
+});
+
+test("gossip says that the facts are stale for as long as a monitor is failing", async () => {
+  const { world, monitor } = await start();
+  await monitor.check();
+  for (world.isFailing of [true, false]) {
+    monitor.tick();
+    assert.deepEqual(monitor.current.facts, world.isFailing ? { areStale: true } : {});
+  }
 });

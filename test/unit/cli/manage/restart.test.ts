@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CliError } from "../../../../src/cli/errors.js";
 import { planRestart, type RestartOptions } from "../../../../src/cli/manage/restart-plan.js";
-import { warning } from "../../../../src/control/values/findings.js";
-import { factsOf } from "../../../../src/control/values/node-facts.js";
+import { completeFindings } from "../../../../src/control/api/older-releases.js";
+import { factsOf, findingOf, warning } from "../../../../src/control/values/findings.js";
 import type { NodeView } from "../../../../src/control/view/node-view.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 
@@ -161,10 +161,13 @@ test("a standby to which a switchover would be refused is the last choice as the
     return planRestart(view({ members }), options).switchover?.to;
   };
   const blocking = (operation: string) => ({
-    facts: factsOf([{ ...warning("compare", "b", "", ""), blocks: [operation] }]),
+    facts: factsOf(completeFindings([{ ...warning("compare", "b", "", ""), blocks: [operation] }])),
   });
   for (const operation of ["promotion", "switchover", "slots"])
     assert.equal(successor(blocking(operation)), "c", operation);
-  assert.equal(successor({ mismatches: [warning("collation", "b", "", "")] }), "c");
+  assert.equal(
+    successor({ mismatches: [findingOf({ sortsDifferently: true }, warning("collation", "b", "", ""))] }),
+    "c",
+  );
   assert.equal(successor(blocking("rejoin")), "b");
 });

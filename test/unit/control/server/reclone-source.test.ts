@@ -2,8 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { judgeReclone } from "../../../../src/control/server/reclone-source.js";
 import { lossFinding } from "../../../../src/control/server/volumes/findings.js";
-import { warning } from "../../../../src/control/values/findings.js";
-import { factsOf } from "../../../../src/control/values/node-facts.js";
+import { factsOf } from "../../../../src/control/values/findings.js";
 import type { NodeView } from "../../../../src/control/view/node-view.js";
 import { primaryView } from "../../http/fake-view.js";
 
@@ -35,11 +34,20 @@ test("an emptied node does not copy a primary that lacks a tablespace, even if e
 });
 
 test("an emptied node does not copy a primary with a recorded difference while a standby has none", () => {
-  const facts = factsOf([warning("compare", "", "a table differs", "")]);
+  const facts = { differs: true } as const;
   const differing = (...names: string[]) => ({
     members: view.members.map((member) => (names.includes(member.name) ? { ...member, facts } : member)),
   });
   assert.equal(kind(differing("a")), "wait");
   assert.equal(kind(differing("a", "c")), "reclone");
   assert.equal(kind(differing("c")), "reclone");
+});
+
+test("an emptied node does not copy a primary whose facts are missing or stale", () => {
+  const members = view.members.map(({ facts: _, ...member }) => member);
+  const stale = members.map((member) => ({ ...member, facts: { areStale: true } as const }));
+  for (const change of [{ members }, { members: stale }]) {
+    const why = 'it has no current results of the checks on "a"; if that lasts, run "pg_replica doctor"';
+    assert.deepEqual(judgeReclone({ ...view, ...change }, { name: "b", clusterId }), { kind: "wait", why });
+  }
 });

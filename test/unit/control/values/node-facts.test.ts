@@ -1,10 +1,28 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
-import { completeGossip, completeView } from "../../../../src/control/api/older-releases.js";
-import { type CheckName, type Finding, warning } from "../../../../src/control/values/findings.js";
-import { evidenceIn, factsOf, type NodeFacts } from "../../../../src/control/values/node-facts.js";
-import { parseAppMessage } from "../../../../src/transport/schemas.js";
+import { completeFindings, completeGossip, completeView } from "../../../../src/control/api/older-releases.js";
+import { featureFailure } from "../../../../src/control/features.js";
+import { suspicionFinding } from "../../../../src/control/server/last-copy.js";
+import { slowVolumeFinding } from "../../../../src/control/server/speed.js";
+import { DamageWatch } from "../../../../src/control/server/stalls/damaged-wal.js";
+import {
+  lossFinding,
+  stalledWriteFinding,
+  unresponsiveFinding,
+} from "../../../../src/control/server/volumes/findings.js";
+import {
+  type CheckName,
+  evidenceIn,
+  type Finding,
+  factsOf,
+  findingOf,
+  unchecked,
+  warning,
+} from "../../../../src/control/values/findings.js";
+import type { NodeFacts } from "../../../../src/control/values/node-facts.js";
+import { differenceFindings } from "../../../../src/features/compare/state/record.js";
+import { parseAppMessage, parseFindings } from "../../../../src/transport/schemas.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { gossip } from "../fixtures.js";
 
@@ -15,9 +33,12 @@ const error = (check: CheckName, ...blocks: string[]): Finding => ({ ...warn(che
 const cases: ReadonlyArray<[Finding, NodeFacts]> = [
   [error("storage", "voting", "promotion"), { cannotVote: true, cannotWrite: true, cannotBePromoted: true }],
   [error("configuration", "restart", "replication"), { cannotReplicate: true }],
-  [error("slots", "slots"), { refusesSwitchover: true }],
+  [error("slots", "slots"), { refusesSwitchover: true, losesSlots: true }],
   [error("drift", "switchover"), { refusesSwitchover: true }],
-  [{ ...error("pooler", "switchover"), peer: 2 }, {}],
+  [{ ...error("pooler", "switchover"), peer: 2 }, { wouldStrandPooler: true }],
+  [error("fallback", "restart"), { hasFallenBack: true }],
+  [warn("collation"), { sortsDifferently: true }],
+  [warn("node"), { isUnchecked: true }],
   [error("streaming"), { isHung: true }],
   [error("replay", "reads"), { isHung: true, hasDamagedWal: true, cannotServeReads: true }],
   [warn("replay"), {}],
@@ -38,15 +59,16 @@ const cases: ReadonlyArray<[Finding, NodeFacts]> = [
   [warn("reclone"), {}],
 ];
 const findings = cases.map(([finding]) => finding);
-const facts = factsOf(findings);
+const facts = factsOf(completeFindings(findings));
 
-test("each finding establishes its facts and no others", () => {
-  for (const [finding, expected] of cases) assert.deepEqual(factsOf([finding]), expected, finding.check);
+test("each finding of an older release stands for its facts and no others", () => {
+  for (const [finding, expected] of cases)
+    assert.deepEqual(factsOf(completeFindings([finding])), expected, finding.check);
 });
 
 test("the evidence gives the same facts as all findings, and does not grow with repetitions of a flag", () => {
-  assert.deepEqual(factsOf(evidenceIn(findings)), facts);
-  assert.equal(evidenceIn(Array.from({ length: 50 }, () => error("slots", "slots"))).length, 1);
+  assert.deepEqual(factsOf(evidenceIn(completeFindings(findings))), facts);
+  assert.equal(evidenceIn(Array.from({ length: 50 }, () => findingOf({ isSlow: true }, warn("speed")))).length, 1);
 });
 
 test("every fact survives the wire, and one of a newer release is ignored", () => {
@@ -85,4 +107,47 @@ test("a view gets its facts from its findings only if it has none", () => {
     members.map((member) => member.facts),
     [facts, {}, undefined],
   );
+});
+
+test("facts do not depend on the names and severities of findings, also in the reply to a check", () => {
+  const renamed = findings.map((finding) => findingOf({}, finding));
+  const stated = findingOf({ differs: true, closedPorts: [2] }, warn("lag"));
+  assert.deepEqual(factsOf(findings), {});
+  const received = completeFindings(parseFindings(JSON.parse(JSON.stringify([...renamed, stated]))));
+  assert.deepEqual(factsOf(received), { differs: true, closedPorts: [2] });
+});
+
+test("a finding blocks the operations that its facts rule out", () => {
+  for (const [finding, stated] of cases.filter(([{ check }]) => check !== "pooler")) {
+    const { peer, blocks, ...shown } = finding;
+    const derived = findingOf(stated, { ...shown, blocks: blocks.filter((operation) => operation === "restart") });
+    assert.deepEqual([derived.blocks, derived.peer], [blocks, peer], finding.check);
+  }
+});
+
+test("an older release reads the same facts from the monitors' findings as they state", () => {
+  const watch = Object.assign(new DamageWatch(), { damage: { lsn: "0/100", refetches: 0, isInHistory: false } });
+  const volume = { id: "7", path: "/cold", directory: null, holdsData: true, condition: "missing" } as const;
+  const reported = [
+    watch.finding ?? assert.fail("no finding"),
+    slowVolumeFinding("pg_wal"),
+    stalledWriteFinding("pg_wal", { cannotReplicate: true }),
+    unresponsiveFinding(),
+    lossFinding(volume, "b", true),
+    lossFinding(volume, "b", false),
+    ...differenceFindings([{ database: "d", table: "t" }], "b"),
+    suspicionFinding({ cause: "pages", source: "a" }, { source: "a", selfName: "b" }),
+    unchecked("it is unreachable"),
+  ];
+  for (const { facts: stated, ...shown } of reported)
+    assert.deepEqual(factsOf(completeFindings([shown])), stated, shown.problem);
+});
+
+test("the facts of an older member are stale if it reports that its checks are suspended", () => {
+  const reporting = (part: string) => {
+    const readiness = { findings: [featureFailure(part, new Error("bug"))], hbaRevision: 0 };
+    return completeGossip(gossip(2, { readiness, facts: { isSlow: true } })).facts;
+  };
+  assert.deepEqual(reporting("the readiness checks"), { isSlow: true, areStale: true });
+  assert.deepEqual(reporting("backups"), { isSlow: true });
 });
