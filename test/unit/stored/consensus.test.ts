@@ -142,7 +142,12 @@ testSample<Cluster>(
     });
     assert.deepEqual(
       state.history.flatMap(({ fact }) => fact?.kind ?? []),
-      ["drainTimeout", ...(isSince("0.3.0") ? ["keptWal"] : []), ...(isSince("0.8.0") ? ["plannedSwap"] : [])],
+      [
+        "drainTimeout",
+        ...(isSince("0.3.0") ? ["keptWal"] : []),
+        ...(isSince("0.4.0") ? ["canceledByOperator"] : []),
+        ...(isSince("0.8.0") ? ["plannedSwap"] : []),
+      ],
     );
     if (!isSince("0.3.0")) return;
     assertKeeps(state, {
