@@ -1,20 +1,31 @@
 /** Routes each request. Nothing here may use the classes of fetch(), which take 3 MB and need WebAssembly. */
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import { describeError } from "../control/errors.js";
+import type { TakeTurn } from "../transport/turns.js";
 import { EventStream, maxReaders } from "./event-stream.js";
 import { eventHeaders } from "./page.js";
 import { type AppOptions, answerRead, deniedRead, pathOf, readAccess } from "./reads.js";
+import { inOrder } from "./request-order.js";
 import { always, type HttpRequest, json, type Reply } from "./responses.js";
 import { answerWrite, isWrite } from "./writes.js";
 
 /** How long a client may go on sending after the reply. Closing at once could discard the reply before it is read. */
 const lingerMs = 500;
+/** Counts those whose clients have gone, which pile up while a disk hangs. */
+export const maxRequests = 2048;
 
-export function createListener(options: AppOptions): RequestListener {
-  const { view, writes, protectReads, part } = options;
-  const events = new EventStream(view, () => writes?.isConfigured() ?? false);
+export function createListener(app: AppOptions): RequestListener {
+  const { view, protectReads, part } = app;
+  const events = new EventStream(view, () => app.writes?.isConfigured() ?? false);
+  let requests = 0;
 
-  async function answer(incoming: IncomingMessage, outgoing: ServerResponse, url: URL): Promise<void> {
+  async function answer(
+    options: AppOptions,
+    incoming: IncomingMessage,
+    outgoing: ServerResponse,
+    url: URL,
+  ): Promise<void> {
+    const { writes } = options;
     const { method = "", headersDistinct, socket } = incoming;
     const headers = { get: (name: string) => headersDistinct[name]?.join(", ") ?? null };
     const sendProcessing = () => {
@@ -43,24 +54,41 @@ export function createListener(options: AppOptions): RequestListener {
     }
     const sharing = eventHeaders(view(), headers.get("origin"));
     outgoing.writeHead(200, { "Content-Type": "text/event-stream; charset=utf-8", ...always, ...sharing });
-    events.add(
-      outgoing,
-      async () => !protectReads?.() || (await readAccess(options, request, certified)).denial === null,
-    );
+    events.add(outgoing, async () => !protectReads?.() || (await readAccess(app, request, certified)).denial === null);
   }
 
-  return (incoming, outgoing) => {
+  return inOrder((incoming, outgoing, takeTurn) => {
+    if (requests >= maxRequests) {
+      const message = `too many HTTP requests are in progress on this node (limit ${maxRequests})`;
+      return send(outgoing, json(503, { error: "too-many", message }));
+    }
     const url = urlOf(incoming);
     if (url === null)
       return send(outgoing, json(400, { error: "bad-request", message: "invalid Host header or path" }));
-    const respond = () => answer(incoming, outgoing, url);
+    requests += 1;
+    const respond = () => answer(resumingInTurn(app, takeTurn), incoming, outgoing, url).finally(() => requests--);
     (part?.enter(respond) ?? respond()).catch((error: unknown) => {
       // An error with a code, such as a broken connection, is no bug.
       if (part !== undefined && !(error instanceof Error && "code" in error)) part.fail(error);
-      else options.onRequestError(`HTTP ${incoming.method} ${url.pathname.slice(0, 100)}: ${describeError(error)}`);
+      else app.onRequestError(`HTTP ${incoming.method} ${url.pathname.slice(0, 100)}: ${describeError(error)}`);
       if (outgoing.headersSent) outgoing.destroy();
       else send(outgoing, json(500, { error: "internal", message: "the request failed; see the server log" }));
     });
+  });
+}
+
+/** A request that has waited for a file goes on in a new turn. Otherwise all that have waited would go on at once. */
+function resumingInTurn(options: AppOptions, takeTurn: TakeTurn): AppOptions {
+  const { page, writes } = options;
+  const configToken = writes?.configToken;
+  return {
+    ...options,
+    page: page && ((name) => page(name).finally(takeTurn)),
+    writes: writes && {
+      ...writes,
+      token: () => writes.token().finally(takeTurn),
+      ...(configToken && { configToken: () => configToken().finally(takeTurn) }),
+    },
   };
 }
 

@@ -9,11 +9,14 @@ import type { Server as Entrance, Socket } from "node:net";
 import type { NodeView } from "../control/view/node-view.js";
 import { ConnectionLimiter } from "../transport/connection-limiter.js";
 import type { TlsFiles } from "../transport/credentials.js";
+import { startAtFirstInput } from "../transport/first-input.js";
 import { closeAll, listen } from "../transport/listener.js";
-import { TlsQueue } from "../transport/tls-queue.js";
+import { PacedSocket } from "../transport/paced-socket.js";
+import { turns } from "../transport/turns.js";
 import { createListener } from "./listener.js";
 import { asksForMember, memberSniCallback } from "./member-tls.js";
 import type { AppOptions } from "./reads.js";
+import { inOrder } from "./request-order.js";
 
 export interface HttpServerOptions {
   /** Same format as pg_replica.listen_addresses. */
@@ -59,6 +62,8 @@ const maxConnections = 256;
 /** Limits on new connections per second. Each costs CPU time, especially with TLS, and a load balancer needs few. */
 const newPerAddress = 100;
 const newPerSecond = 500;
+/** The first byte of a TLS record that holds a handshake message. */
+const handshakeRecord = 0x16;
 
 export function createHttpServer(options: HttpServerOptions): HttpServer {
   const limiter = new ConnectionLimiter({
@@ -71,17 +76,24 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
   let server = makeServer(options, listener);
   /** Shows the member's certificate, and accepts no client's. It is created for the first such connection. */
   let memberServer: TlsServer | undefined;
-  const startMember = (socket: Socket) => {
+  const serverFor = (socket: Socket, first: number) => {
+    const isForMember = isTls ? asksForMember(socket) : first === handshakeRecord && options.memberTls?.();
+    if (!isForMember) return server;
     const SNICallback = memberSniCallback(() => options.memberTls?.() ?? null);
     memberServer ??= makeTlsServer(options, { SNICallback }, listener);
-    memberServer.emit("connection", socket);
+    return memberServer;
   };
-  const start = (socket: Socket) => void server.emit("connection", socket);
-  const queue = new TlsQueue({
-    start: (socket) => (isTls && !asksForMember(socket) ? start(socket) : startMember(socket)),
-    ...(!isTls && { onPlain: start }),
-    timeoutMs: options.requestTimeoutMs ?? requestTimeoutMs,
-  });
+  const accept = (socket: Socket) => {
+    if (limiter.admit(socket) === null) return;
+    const input = turns.of("HTTP input", socket.remoteAddress);
+    // Handshakes queue by themselves, so that a fleet that reconnects does not delay the requests of those who are connected.
+    const handshake = turns.of("HTTP handshake", socket.remoteAddress);
+    startAtFirstInput(socket, {
+      takeTurn: (first) => (first === handshakeRecord ? handshake() : input()),
+      start: (first) => serverFor(socket, first).emit("connection", new PacedSocket(socket, input, true)),
+      timeoutMs: options.requestTimeoutMs ?? requestTimeoutMs,
+    });
+  };
   let entrances: readonly Entrance[] = [];
   return {
     start: async () => {
@@ -89,11 +101,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
         addresses: options.host,
         port: options.port,
         setting: "pg_replica.http_port",
-        onSocket: (socket) => {
-          if (limiter.admit(socket) === null) return;
-          if (isTls || options.memberTls?.()) queue.add(socket);
-          else start(socket);
-        },
+        onSocket: accept,
         onProblem: (text) => options.onRequestError(`HTTP endpoint: ${text}`),
       });
     },
@@ -119,7 +127,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
 /** Creates a server that does not listen. It receives the connections that the limiter admits. */
 export function makeServer(options: HttpServerOptions, listener = createListener(options)): Server | TlsServer {
   const { tls } = options;
-  return tls ? makeTlsServer(options, tls, listener) : timed(createServer(limitsOf(options), listener));
+  return tls ? makeTlsServer(options, tls, listener) : limited(createServer(limitsOf(options), listener));
 }
 
 function limitsOf({ requestTimeoutMs: timeoutMs = requestTimeoutMs }: HttpServerOptions) {
@@ -151,11 +159,16 @@ function makeTlsServer(options: HttpServerOptions, tls: TlsServerOptions, listen
   );
   // Failed handshakes, such as those of port scans, are not logged.
   server.on("tlsClientError", (_, socket) => socket.destroy());
-  return timed(server);
+  return limited(server);
 }
 
-/** Node.js starts enforcing request timeouts on the "listening" event, which this server would never emit. */
-function timed<T extends Server | TlsServer>(server: T): T {
+function limited<T extends Server | TlsServer>(server: T): T {
+  // Node.js would send this refusal by itself, for any number of pipelined requests.
+  server.on(
+    "checkExpectation",
+    inOrder((_, outgoing) => outgoing.writeHead(417).end()),
+  );
+  // It starts enforcing request timeouts on this event, which a server that does not listen would never emit.
   server.emit("listening");
   return server;
 }

@@ -271,6 +271,7 @@ const unavailable: ReadonlySet<string> = new Set([
   "not-leader",
   "transferring",
   "timeout",
+  "too-many",
   "lost",
 ]);
 

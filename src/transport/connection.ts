@@ -7,6 +7,7 @@ import type { Gossip } from "../control/peers/gossip.js";
 import { encodeFrame, FrameError, FrameReader } from "./frames.js";
 import { GossipStream } from "./gossip-stream.js";
 import { type Denial, HandshakeError } from "./handshake.js";
+import type { TakeTurn } from "./turns.js";
 
 /** Why a connection ended. "problem": the peer broke the rules; "lost": the network or the peer ended it. */
 export type Ending =
@@ -48,6 +49,10 @@ export class Connection {
   readonly #socket: Socket;
   /** A stream replaces them after the handshake. */
   handlers: ConnectionHandlers;
+  /** While this is set, each chunk of input waits for a turn. */
+  takeTurn: TakeTurn | undefined;
+  /** Resolves when the chunk that waits for its turn has been handled. */
+  #delayed: Promise<void> | null = null;
   readonly #reader = new FrameReader();
   readonly #outboxBytes: number;
   #waiting: Waiting[] = [];
@@ -64,13 +69,13 @@ export class Connection {
     this.handlers = handlers;
     socket.setNoDelay(true);
     socket.setKeepAlive(true, keepAliveMs);
-    socket.on("data", (chunk: Buffer) => this.#onData(chunk));
+    socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     socket.on("drain", () => this.#flush());
     socket.on("error", (error) => {
       this.#lastError = error;
     });
-    socket.on("end", () => this.#end({ kind: "lost", error: null }));
-    socket.on("close", () => this.#end({ kind: "lost", error: this.#lastError }));
+    socket.on("end", () => this.#lost(null));
+    socket.on("close", () => this.#lost(this.#lastError));
   }
 
   set frameLimitBytes(bytes: number) {
@@ -175,6 +180,22 @@ export class Connection {
     return Buffer.concat(taken.map(({ bytes }) => bytes));
   }
 
+  #receive(chunk: Buffer): void {
+    if (this.takeTurn === undefined) return void this.#onData(chunk);
+    this.#socket.pause();
+    this.#delayed = this.takeTurn().then(() => {
+      this.#delayed = null;
+      this.#socket.resume();
+      this.#onData(chunk);
+    });
+  }
+
+  /** The peer's last input comes first, because it may show what the peer did wrong. */
+  #lost(error: Error | null): void {
+    if (this.#delayed === null) this.#end({ kind: "lost", error });
+    else void this.#delayed.then(() => this.#lost(error));
+  }
+
   #onData(chunk: Buffer): void {
     if (this.#ended) return;
     if (this.handlers.onBytes) return void this.handlers.onBytes(chunk);
@@ -201,7 +222,7 @@ export class Connection {
       // The last frame has been written. If the peer does not read it in time, the socket is destroyed anyway.
       const timer = setTimeout(() => this.#socket.destroy(), lingerMs(lastBytes));
       this.#socket.once("close", () => clearTimeout(timer));
-      this.#socket.resume();
+      if (this.#delayed === null) this.#socket.resume();
     } else this.#socket.destroy();
     this.handlers.onEnd(ending);
   }

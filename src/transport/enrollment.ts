@@ -35,6 +35,7 @@ type Request = v.InferOutput<typeof requestSchema>;
 /** Answers one request and closes the connection. */
 export function serveEnrollment(
   socket: TLSSocket,
+  remote: string,
   ca: string,
   enroll: EnrollmentHandler,
   requestTimeoutMs: number,
@@ -50,7 +51,7 @@ export function serveEnrollment(
       deadline = setTimeout(() => connection.close(), answerTimeoutMs);
       if (request.output.kind === "ca") connection.close({ ok: true, result: ca });
       else {
-        const answer = enroll(request.output.args, socket.remoteAddress ?? "", sessionOf(socket));
+        const answer = enroll(request.output.args, remote, sessionOf(socket));
         void answer.then((response) => connection.close(response));
       }
     },

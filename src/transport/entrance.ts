@@ -1,12 +1,20 @@
 /** Admits new connections: first the pre-authentication limits, then TLS if it is enabled. */
 
 import type { Socket } from "node:net";
-import { createServer as createTls, type TLSSocket, type Server as TlsServer } from "node:tls";
+import {
+  createSecureContext,
+  createServer as createTls,
+  type SecureContext,
+  TLSSocket,
+  type Server as TlsServer,
+} from "node:tls";
 import { describeError } from "../control/errors.js";
 import type { Admission, ConnectionLimiter } from "./connection-limiter.js";
 import type { TlsFiles } from "./credentials.js";
 import { enrollmentPreamble } from "./enrollment.js";
-import { TlsQueue } from "./tls-queue.js";
+import { startAtFirstInput } from "./first-input.js";
+import { PacedSocket } from "./paced-socket.js";
+import { turns } from "./turns.js";
 
 export interface EntranceOptions {
   readonly limiter: ConnectionLimiter;
@@ -15,8 +23,8 @@ export interface EntranceOptions {
   readonly isTlsOptional?: () => boolean;
   readonly handshakeTimeoutMs: number;
   readonly onSocket: (socket: Socket, admission: Admission) => void;
-  /** Receives TLS connections that have no client certificate. If absent, they are rejected. */
-  readonly onEnrollment?: ((socket: TLSSocket) => void) | undefined;
+  /** Receives TLS connections that have no client certificate, before their handshake. If absent, they are rejected. */
+  readonly onEnrollment?: ((socket: TLSSocket, remote: string) => void) | undefined;
   readonly onTlsProblem: (remote: string, text: string) => void;
   /** Called for each connection that exceeds a limit. */
   readonly onCrowded: (remote: string) => void;
@@ -26,27 +34,21 @@ export class Entrance {
   readonly #options: EntranceOptions;
   /** Does not listen itself; it is handed the admitted connections. */
   readonly #tls: TlsServer | null;
-  /** A separate server, so that a session without a client certificate cannot be resumed as a member's. */
-  readonly #enrollment: TlsServer | null;
-  readonly #queue: TlsQueue;
+  /** Not the members', so that a session without a client certificate cannot be resumed as a member's. */
+  #enrollmentContext: SecureContext | undefined;
   /** With the CAs at the time of arrival, which a TLS handshake keeps using. */
   readonly #capacity = new Map<string, { readonly admission: Admission; readonly ca: string | undefined }>();
-  #ca: string | undefined;
+  #files: TlsFiles | null;
 
   constructor(options: EntranceOptions) {
-    const { tls, onSocket, onEnrollment, handshakeTimeoutMs } = options;
+    const { tls, onSocket } = options;
     this.#options = options;
-    this.#ca = tls?.ca;
-    this.#tls = tls === null ? null : this.#createServer(tls, true, onSocket);
-    this.#enrollment = tls === null || onEnrollment === undefined ? null : this.#createServer(tls, false, onEnrollment);
-    this.#queue = new TlsQueue({
-      start: (socket) => this.#start(socket),
-      timeoutMs: handshakeTimeoutMs,
-    });
+    this.#files = tls;
+    this.#tls = tls === null ? null : this.#createServer(tls, onSocket);
   }
 
   accept(socket: Socket): void {
-    const { limiter, onSocket, onCrowded } = this.#options;
+    const { limiter, onSocket, onCrowded, handshakeTimeoutMs } = this.#options;
     const admission = limiter.admit(socket);
     if (admission === null) {
       onCrowded(socket.remoteAddress ?? "an unknown address");
@@ -57,54 +59,69 @@ export class Entrance {
       return;
     }
     const key = connectionKey(socket);
-    this.#capacity.set(key, { admission, ca: this.#ca });
+    this.#capacity.set(key, { admission, ca: this.#files?.ca });
     socket.once("close", () => {
       if (this.#capacity.get(key)?.admission === admission) this.#capacity.delete(key);
     });
-    this.#queue.add(socket);
+    startAtFirstInput(socket, {
+      takeTurn: turns.of("peer handshake", socket.remoteAddress),
+      start: (first) => this.#start(socket, first),
+      timeoutMs: handshakeTimeoutMs,
+    });
   }
 
   /** Applies to new connections. @throws if the key does not match the certificate */
   renew(tls: TlsFiles): void {
-    this.#ca = tls.ca;
-    for (const server of [this.#tls, this.#enrollment]) server?.setSecureContext({ ...tls, minVersion: "TLSv1.3" });
+    this.#files = tls;
+    this.#enrollmentContext = undefined;
+    this.#tls?.setSecureContext({ ...tls, minVersion: "TLSv1.3" });
   }
 
-  #start(socket: Socket): void {
-    const { isTlsOptional, onSocket } = this.#options;
-    const first: Buffer | null = socket.read(enrollmentPreamble.length);
-    if (this.#enrollment !== null && first?.equals(enrollmentPreamble)) {
-      this.#enrollment.emit("connection", socket);
+  #start(socket: Socket, first: number): void {
+    const { isTlsOptional, onSocket, onEnrollment } = this.#options;
+    if (onEnrollment !== undefined && this.#files !== null && first === enrollmentPreamble[0]) {
+      const remote = socket.remoteAddress ?? "";
+      socket.read(enrollmentPreamble.length);
+      this.#enrollmentContext ??= createSecureContext({ ...this.#files, minVersion: "TLSv1.3" });
+      const paced = new PacedSocket(socket, turns.of("peer handshake", remote));
+      const secure = new TLSSocket(paced, { isServer: true, secureContext: this.#enrollmentContext });
+      const failed = (error: Error) => this.#reportFailure(remote, error);
+      secure.on("error", failed).once("secure", () => secure.off("error", failed));
+      onEnrollment(secure, remote);
       return;
     }
-    if (first !== null) socket.unshift(first);
     // The length of a first frame begins with a zero byte, which no TLS record does.
-    const plain = first?.[0] === 0 && isTlsOptional?.() ? this.#capacity.get(connectionKey(socket)) : undefined;
+    const plain = first === 0 && isTlsOptional?.() ? this.#capacity.get(connectionKey(socket)) : undefined;
     if (plain === undefined) this.#tls?.emit("connection", socket);
     else onSocket(socket, plain.admission);
   }
 
-  #createServer(
-    tls: TlsFiles,
-    requestCert: boolean,
-    onSecure: (socket: TLSSocket, admission: Admission) => void,
-  ): TlsServer {
-    const { handshakeTimeoutMs, onTlsProblem } = this.#options;
+  #createServer(tls: TlsFiles, onSecure: EntranceOptions["onSocket"]): TlsServer {
+    const { handshakeTimeoutMs } = this.#options;
     const server = createTls(
-      { ...tls, requestCert, rejectUnauthorized: true, minVersion: "TLSv1.3", handshakeTimeout: handshakeTimeoutMs },
+      {
+        ...tls,
+        requestCert: true,
+        rejectUnauthorized: true,
+        minVersion: "TLSv1.3",
+        handshakeTimeout: handshakeTimeoutMs,
+      },
       (socket) => {
         const admitted = this.#capacity.get(connectionKey(socket));
-        if (admitted === undefined || admitted.ca !== this.#ca) socket.destroy();
+        if (admitted === undefined || admitted.ca !== this.#files?.ca) socket.destroy();
         else onSecure(socket, admitted.admission);
       },
     );
     server.on("tlsClientError", (error, socket) => {
-      const isClosed = "code" in error && error.code === "ECONNRESET";
-      const cause = isClosed ? "it closed the connection" : describeError(error);
-      onTlsProblem(socket.remoteAddress ?? "an unknown address", cause);
+      this.#reportFailure(socket.remoteAddress ?? "an unknown address", error);
       socket.destroy();
     });
     return server;
+  }
+
+  #reportFailure(remote: string, error: Error): void {
+    const isClosed = "code" in error && error.code === "ECONNRESET";
+    this.#options.onTlsProblem(remote, isClosed ? "it closed the connection" : describeError(error));
   }
 }
 

@@ -12,6 +12,7 @@ import type { Problems } from "./problems.js";
 import { parseRpcRequest } from "./schemas.js";
 import type { StreamLink } from "./stream-ends.js";
 import type { Tuning } from "./tuning.js";
+import type { TakeTurn } from "./turns.js";
 import type { AppMessage, PeerIdentity, RpcResponse, TransportOptions } from "./types.js";
 import { parseMemberFrame, raftFrame, reconnectFrame } from "./wire.js";
 
@@ -19,6 +20,8 @@ import { parseMemberFrame, raftFrame, reconnectFrame } from "./wire.js";
 const maxRpcFrameBytes = 1024 * 1024;
 
 export interface IncomingEvents {
+  /** Paces the input of a peer that is not known to be a member. */
+  readonly takeTurn?: TakeTurn;
   /** Returns the address that the member is connected from, or null. */
   placeOf(id: NodeId): string | null;
   /** Returns the additional secrets that are currently accepted from this member. */
@@ -78,6 +81,7 @@ export class IncomingLink {
       onFrame: (frame) => this.#onFrame(frame),
       onEnd: (ending) => this.#onEnd(ending),
     });
+    this.#connection.takeTurn = events.takeTurn;
     this.#deadline = setTimeout(
       () => this.#connection.fail(`did not complete the handshake within ${tuning.handshakeTimeoutMs} ms`),
       tuning.handshakeTimeoutMs,
@@ -182,13 +186,12 @@ export class IncomingLink {
     const peer = this.#acceptor.peer!;
     if (peer.id === 0) {
       this.#rpcClient = peer;
-      // Without authentication anyone can be an RPC client, so RPC clients still count against the limit for unknown peers.
-      if (this.#acceptor.secret !== null || this.#options.credentials().tls !== null) this.#admission.leave(false);
       this.#connection.frameLimitBytes = maxRpcFrameBytes;
       this.#closeAfter(this.#tuning.handshakeTimeoutMs);
       return;
     }
     this.#admission.leave(true);
+    this.#connection.takeTurn = undefined;
     if (this.#acceptor.stream !== undefined) {
       const { stream, sessionKey } = this.#acceptor;
       this.#events.onStream(peer.id, stream, { socket: this.#socket, connection: this.#connection, sessionKey });
@@ -249,6 +252,9 @@ export class IncomingLink {
   #onRpcFrame(rpcClient: PeerIdentity, frame: unknown): void {
     if (this.#asked) throw new FrameError("sent a second request on one connection");
     this.#asked = true;
+    // Until now, the limit for unknown peers has bounded the partial requests. Without authentication anyone can be an RPC
+    // client, so the connection goes on counting.
+    if (this.#acceptor.secret !== null || this.#options.credentials().tls !== null) this.#admission.leave(false);
     const request = wellFormed("request", () => parseRpcRequest(frame));
     const answer = this.#options.events.onRpc(request, {
       name: rpcClient.name,

@@ -17,6 +17,7 @@ import { OutgoingLink } from "./outgoing.js";
 import { Problems } from "./problems.js";
 import { TcpStreams } from "./streams.js";
 import { defaultTuning, fitToRoundTrip, type Tuning } from "./tuning.js";
+import { turns } from "./turns.js";
 import type { AppMessage, PeerIdentity, Transport, TransportOptions } from "./types.js";
 
 export function createTransport(options: TransportOptions, tuning: Partial<Tuning> = {}): Transport {
@@ -106,8 +107,11 @@ class TcpTransport implements Transport {
       isTlsOptional: () => this.#credentials.optional?.what === "tls",
       handshakeTimeoutMs,
       onSocket: (socket, admission) => this.#onSocket(socket, admission),
+      // The time limit covers both TLS and the request.
       onEnrollment:
-        enroll && ((socket) => serveEnrollment(socket, this.#credentials.tls?.ca ?? "", enroll, handshakeTimeoutMs)),
+        enroll &&
+        ((socket, remote) =>
+          serveEnrollment(socket, remote, this.#credentials.tls?.ca ?? "", enroll, 2 * handshakeTimeoutMs)),
       onTlsProblem: (remote, text) =>
         this.#problems.report(`stranger ${remote}`, `the peer at ${remote} failed the TLS handshake: ${text}`),
       // Use one key for all addresses, so that a flood logs a single line.
@@ -225,6 +229,7 @@ class TcpTransport implements Transport {
       return;
     }
     const link = new IncomingLink(socket, admission, this.#options, this.#tuning, this.#problems, {
+      takeTurn: turns.of("peer input", socket.remoteAddress),
       placeOf: (id) => this.#incoming.get(id)?.remote ?? null,
       legacySecretsOf: (id) => this.#legacySecretsOf(id),
       onMember: (member, peer, version) => this.#onMember(member, peer, version),

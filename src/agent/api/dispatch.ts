@@ -8,6 +8,7 @@ import { waitForStartup } from "../peers/startup-wait.js";
 import { type Caller, requirePermission } from "../requests/access.js";
 import { type AnyCommand, type ArgsSchema, type EarlyCommand, execute, parseArgs } from "../requests/command.js";
 import type { Args, CommandContext } from "../requests/context.js";
+import { RunningCommands } from "./running-commands.js";
 import { type CommandNode, commands } from "./table.js";
 
 export interface CommandTarget {
@@ -25,6 +26,8 @@ export interface Receiver extends Invitable {
 type Entry = AnyCommand<CommandNode> | EarlyCommand<ArgsSchema, unknown, Invitable>;
 
 const entries: ReadonlyMap<string, Entry> = new Map(Object.entries<Entry>(commands));
+/** By agent, because the simulator runs several in one process. */
+const runningCommands = new WeakMap<Receiver, RunningCommands>();
 
 /** @throws CommandError with an SQLSTATE and a hint */
 export async function dispatch(agent: Receiver, caller: Caller, name: string, input: Args): Promise<unknown> {
@@ -38,11 +41,15 @@ export async function dispatch(agent: Receiver, caller: Caller, name: string, in
   const permission = entry.needsAdmin?.(input) ? "admin" : entry.permission;
   requirePermission(caller, name, permission);
   if (permission === "admin") requireSuperuserCheck(agent);
-  if (entry.runsOn === "anyAgent") return entry.run(agent, parseArgs(entry, input));
-  const { node, context } = requireJoined(agent);
-  if (entry.permission === "operate" || entry.permission === "admin") await waitForStartup(node);
-  if (feature !== undefined) return node.features.execute(name, input, context());
-  return execute(name, entry, input, context(), node);
+  const running = runningCommands.get(agent) ?? new RunningCommands();
+  runningCommands.set(agent, running);
+  return running.run(caller.kind, name, entry.isLongPoll === true, async () => {
+    if (entry.runsOn === "anyAgent") return entry.run(agent, parseArgs(entry, input));
+    const { node, context } = requireJoined(agent);
+    if (entry.permission === "operate" || entry.permission === "admin") await waitForStartup(node);
+    if (feature !== undefined) return node.features.execute(name, input, context());
+    return execute(name, entry, input, context(), node);
+  });
 }
 
 function requireJoined({ commandTarget }: Receiver): CommandTarget {

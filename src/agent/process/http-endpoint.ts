@@ -4,8 +4,9 @@ import type { AgentConfig } from "../../control/config/agent-config.js";
 import { describeError } from "../../control/errors.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import type { Dispatch } from "../../http/commands.js";
-import type { ReadPageFile } from "../../http/page.js";
+import { pageFiles, type ReadPageFile } from "../../http/page.js";
 import { createHttpServer, type HttpServer, type HttpTls } from "../../http/server.js";
+import { Queue } from "../../storage/queue.js";
 import type { TlsFiles } from "../../transport/credentials.js";
 import type { OptionalPart } from "../runtime/containment.js";
 import type { Logger } from "../runtime/logger.js";
@@ -49,22 +50,23 @@ export class HttpEndpoint {
     const { config, tls, memberTls, page, view, coreView, part, command, log } = this.#options;
     const { httpPort, listenAddresses } = config();
     if (httpPort === 0) return null;
+    const pageReads = page && new Map(pageFiles.map((name) => [name, shared(() => page(name))]));
     return createHttpServer({
       host: listenAddresses,
       port: httpPort,
       view,
       coreView,
       part,
-      page,
+      page: pageReads && ((name) => pageReads.get(name)!()),
       tls: tls(),
       memberTls,
       protectReads: () => config().httpProtectReads,
       onRequestError: (text) => log.warning(text),
       writes: {
         isConfigured: () => config().httpTokenFile !== "" || config().httpTlsCaFile !== "",
-        token: () => this.#token(),
+        token: shared(() => this.#token()),
         // The readiness checks report an unusable file.
-        configToken: () => loadHttpConfigToken(config()),
+        configToken: shared(() => loadHttpConfigToken(config())),
         command,
       },
     });
@@ -86,4 +88,9 @@ export class HttpEndpoint {
       throw error;
     }
   }
+}
+
+/** Requests share their reads of a file, so that they use only one descriptor, and one of the threads that also write the Raft log. */
+function shared<T>(read: () => Promise<T>): () => Promise<T> {
+  return new Queue().coalesce(read);
 }

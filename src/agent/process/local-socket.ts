@@ -5,10 +5,13 @@
 
 import { existsSync } from "node:fs";
 import { chmod, lstat, unlink } from "node:fs/promises";
-import { createConnection, createServer, type Server, type Socket } from "node:net";
+import { createConnection, createServer, type Server } from "node:net";
 import { join } from "node:path";
+import type { Duplex } from "node:stream";
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
+import { PacedSocket, sliceBytes } from "../../transport/paced-socket.js";
+import { turns } from "../../transport/turns.js";
 import { AgentError, CommandError } from "../errors.js";
 
 export type CommandHandler = (command: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
@@ -16,6 +19,10 @@ export type CommandHandler = (command: string, args: Readonly<Record<string, unk
 /** Holds the largest cluster configuration. */
 const maxRequestBytes = 256 * 1024;
 const idleTimeoutMs = 60_000;
+/** Each session that calls an SQL function has one for the duration of the call. */
+export const maxConnections = 1024;
+/** For the unfinished requests of all connections together. */
+export const maxBufferedBytes = 16 * 1024 * 1024;
 /** sockaddr_un.sun_path on Linux, less the terminating zero. */
 const maxPathBytes = 107;
 
@@ -33,7 +40,10 @@ export function localSocketPath(socketDirectory: string, port: number): string {
 
 export class LocalSocket {
   #server: Server | null = null;
-  readonly #sockets = new Set<Socket>();
+  readonly #sockets = new Set<Duplex>();
+  /** The connections whose command is not running, oldest first, each with the size of its unfinished request. */
+  readonly #idle = new Map<Duplex, number>();
+  #bufferedBytes = 0;
 
   constructor(
     readonly path: string,
@@ -61,7 +71,9 @@ export class LocalSocket {
     await unlink(this.path).catch((error: NodeJS.ErrnoException) => {
       if (error.code !== "ENOENT") throw error;
     });
-    const server = createServer((socket) => this.accept(socket));
+    const server = createServer({ highWaterMark: sliceBytes }, (socket) =>
+      this.accept(new PacedSocket(socket, turns.of("local input")).setTimeout(idleTimeoutMs)),
+    );
     await new Promise<void>((resolve, reject) => {
       server.once("error", reject);
       server.listen(this.path, () => {
@@ -93,32 +105,55 @@ export class LocalSocket {
   }
 
   /** Serves one request. */
-  accept(socket: Socket): void {
+  accept(socket: Duplex): void {
     this.#sockets.add(socket);
     let buffer = "";
     let busy = false;
     socket.setEncoding("utf8");
-    socket.setTimeout(idleTimeoutMs, () => socket.destroy());
-    socket.on("close", () => this.#sockets.delete(socket));
+    socket.on("timeout", () => socket.destroy());
+    socket.on("close", () => this.#drop(socket));
     // The client has disconnected, so the error cannot be reported.
     socket.on("error", () => socket.destroy());
     socket.on("data", (text: string) => {
       // The rest of an oversized request is discarded, so that its sender gets to read the error.
       if (busy) return;
-      buffer += text;
-      if (buffer.length > maxRequestBytes) {
-        busy = true;
-        socket.end(
-          `${JSON.stringify(failure(new CommandError("too-large", `a request is at most ${maxRequestBytes} bytes`)))}\n`,
-        );
-        return;
-      }
-      const end = buffer.indexOf("\n");
-      if (end < 0) return;
+      const end = text.indexOf("\n");
+      buffer += end < 0 ? text : text.slice(0, end);
+      const isTooLarge = buffer.length > maxRequestBytes;
+      if (end < 0 && !isTooLarge) return void this.#keepIdle(socket, buffer.length);
       busy = true;
-      const line = buffer.slice(0, end);
-      this.#answer(line).then((answer) => socket.end(`${JSON.stringify(answer)}\n`));
+      this.#leaveIdle(socket);
+      const answered = isTooLarge ? Promise.resolve(failure(tooLarge())) : this.#answer(buffer);
+      buffer = "";
+      void answered.then((answer) => {
+        if (socket.destroyed) return;
+        socket.end(`${JSON.stringify(answer)}\n`);
+        this.#keepIdle(socket, 0);
+      });
     });
+    this.#keepIdle(socket, 0);
+  }
+
+  /** Closes the oldest idle connections while a limit is exceeded. A client that leaks connections then loses only its own. */
+  #keepIdle(socket: Duplex, bufferedBytes: number): void {
+    this.#bufferedBytes += bufferedBytes - (this.#idle.get(socket) ?? 0);
+    this.#idle.set(socket, bufferedBytes);
+    for (const [oldest, bytes] of this.#idle) {
+      if (this.#sockets.size > maxConnections) this.#drop(oldest);
+      else if (this.#bufferedBytes <= maxBufferedBytes) return;
+      else if (bytes > 0) this.#drop(oldest);
+    }
+  }
+
+  #leaveIdle(socket: Duplex): void {
+    this.#bufferedBytes -= this.#idle.get(socket) ?? 0;
+    this.#idle.delete(socket);
+  }
+
+  #drop(socket: Duplex): void {
+    this.#leaveIdle(socket);
+    this.#sockets.delete(socket);
+    socket.destroy();
   }
 
   async #answer(line: string): Promise<unknown> {
@@ -129,6 +164,10 @@ export class LocalSocket {
       return failure(error);
     }
   }
+}
+
+function tooLarge(): CommandError {
+  return new CommandError("too-large", `a request is at most ${maxRequestBytes} bytes`);
 }
 
 /** @throws CommandError */

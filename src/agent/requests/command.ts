@@ -29,6 +29,8 @@ type Declaration<A extends ArgsSchema, Result> = Access & {
   readonly result: v.GenericSchema<Result>;
   /** The version of the peer protocol that introduced the command. */
   readonly protocol: keyof typeof releases;
+  /** The handler mostly waits for an event, so its callers must not wait for each other. See running-commands.ts. */
+  readonly isLongPoll?: true;
   /** True if this input, which has not been parsed yet, needs "admin" instead of `permission`. */
   readonly needsAdmin?: (input: Args) => boolean;
   /** Narrows `permission`. The input has not been parsed yet. @throws CommandError */

@@ -275,6 +275,7 @@ const temporaryRefusals: ReadonlySet<string> = new Set([
   "no-leader",
   "lost",
   "timeout",
+  "too-many",
   "no-primary",
   "replaying",
   "upstream-silent",

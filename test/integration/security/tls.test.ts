@@ -25,6 +25,7 @@ import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
 import { command, pgReplica } from "../../support/commands.js";
 import { isNotHttp } from "../../support/expected-errors.js";
+import type { Target } from "./overload.js";
 import { SecureFiles } from "./tls-files.js";
 
 const nodeNames = ["a", "b", "c"];
@@ -450,6 +451,51 @@ scenario("invalid and unauthorized requests are rejected on every interface, and
     assert.deepEqual(await stateOf(cluster), start, name);
   }
 });
+
+scenario(
+  "a flood on every entrance leaves the primary in place, and other clients are still served",
+  async (cluster) => {
+    const start = await stateAtRest(cluster);
+    const node = cluster.node(start.primary);
+    const pid = node.agentPid();
+    const cpuMs = () => {
+      const [user, system] = readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1]!.split(" ").slice(11);
+      return 10 * (Number(user) + Number(system));
+    };
+    const headers = { Authorization: `Bearer ${files.token}` };
+    const lapses = async () => (await node.view()).self.lapses?.count;
+    const before = { lapses: await lapses(), cpuMs: cpuMs(), atMs: performance.now() };
+    const { httpPort, raftPort, socketPath } = node;
+    const { cert, key } = certificateOf("a");
+    const tls = { cert: String(cert), key: String(key), ca: files.nodes.ca };
+    const secret = readFileSync(cluster.secretFile, "utf8").trim();
+    const target: Target = { httpPort, raftPort, socketPath, token: files.token, secret, tls, durationMs: 10_000 };
+    flood = fork(fileURLToPath(new URL("overload.js", import.meta.url)), [JSON.stringify(target)]);
+    let isOver = false;
+    const ended = once(flood, "message", { signal: AbortSignal.timeout(3 * deadlineMs) }).finally(
+      () => (isOver = true),
+    );
+    const callSql = () =>
+      withClient(serverConfig(cluster, node), async (client) => {
+        while (!isOver) await client.query("SELECT pg_replica.status(), pg_replica.readiness()");
+      });
+    const actAsOthers = async () => {
+      while (!isOver) {
+        for (const path of ["/primary", "/metrics", "/ui"])
+          assert.equal((await askHttp(node, path, { headers })).status, 200, path);
+        assert.equal((await node.view()).primary, start.primary);
+      }
+    };
+    const [[unanswered]] = await Promise.all([ended, actAsOthers(), ...Array.from({ length: 8 }, callSql)]);
+    const cpuShare = (cpuMs() - before.cpuMs) / (performance.now() - before.atMs);
+    const peakMb = Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]) / 1024;
+    assert.deepEqual(unanswered, []);
+    assert.deepEqual(await stateOf(cluster), start);
+    assert.equal(await lapses(), before.lapses);
+    assert(peakMb < 200, `the agent has used ${peakMb} MB`);
+    assert(cpuShare < 0.85, `the agent has used ${cpuShare} of a core`);
+  },
+);
 
 scenario(
   "10,000 half-open connections and TLS handshakes cause no election and do not delay a failover",

@@ -94,6 +94,13 @@ test("the readiness check warns before the certificate or its CA expires", async
   assert.deepEqual(after(20 * 365 - 5), ["error pg_replica.tls_cert_file", "warning pg_replica.tls_ca_file"]);
 });
 
+test("the handler of a join request learns the applicant's address", async (t) => {
+  const tls = await certify(t, "127.0.0.1");
+  const { port } = await startNode(t, 1, { tls, enroll: async (_, remote) => ({ ok: true, result: remote }) });
+  const { response } = await requestEnrollment(`127.0.0.1:${port}`, sha256(tls.ca), {});
+  assert.deepEqual(response, { ok: true, result: "127.0.0.1" });
+});
+
 test("enrollment needs no client certificate, but every other request still does", async (t) => {
   const tls = await certify(t, "127.0.0.1");
   const { address, port, received } = await enrollingNode(t, tls);

@@ -7,6 +7,7 @@ import { encodeFrame } from "../../../src/transport/frames.js";
 import { Acceptor, Dialer } from "../../../src/transport/handshake.js";
 import { createTransport, rpcRequest } from "../../../src/transport/index.js";
 import { listen } from "../../../src/transport/listener.js";
+import { turns } from "../../../src/transport/turns.js";
 import { connectPair, freePort, identity, startNode, stranger, type TestNode, waitForTransport } from "./helpers.js";
 
 const secret = Buffer.from("correct horse battery staple");
@@ -171,6 +172,18 @@ it("a half-open handshake times out, and a connection over the limit evicts anot
   assert.deepEqual(a.problems, []);
   await Promise.all([silent[1]!.closed, third.closed]);
   assert.match(a.problems[0]!, /did not complete the handshake/);
+});
+
+it("the request of an RPC client waits for a turn, and the message of a member does not", async (t) => {
+  const hadTurn: boolean[] = [];
+  const a = await startNode(t, 1, { secret });
+  const b = await startNode(t, 2, { secret, onRpcCaller: () => hadTurn.push(turns.current !== null) });
+  await connectPair(a, b);
+  b.raft.push = () => hadTurn.push(turns.current !== null);
+  await rpcRequest({ host: "127.0.0.1", port: b.port, secret, tls: null, timeoutMs: 10_000 }, { kind: "clusterInfo" });
+  a.transport.sendRaft(heartbeat(1));
+  await waitForTransport("the heartbeat", () => hadTurn.length === 2);
+  assert.deepEqual(hadTurn, [true, false]);
 });
 
 it("the dialer reports a peer that stays silent or uses another protocol", async (t) => {

@@ -57,6 +57,7 @@ export const pooler = command({
   args: pollSchema,
   result: outline<Route>(v.object({ revision: v.string(), status: v.string() })),
   permission: "poolerKey",
+  isLongPoll: true,
   runsOn: "receiver",
   protocol: 2,
   run: (_context, args, node: { readonly poolers: { poll(args: PoolerPoll): Promise<Route> } }) =>

@@ -3,9 +3,17 @@ import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { createConnection, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { PassThrough } from "node:stream";
 import { type TestContext, test } from "node:test";
+import { setImmediate as nextPass } from "node:timers/promises";
 import { CommandError } from "../../../../src/agent/errors.js";
-import { type CommandHandler, LocalSocket, localSocketPath } from "../../../../src/agent/process/local-socket.js";
+import {
+  type CommandHandler,
+  LocalSocket,
+  localSocketPath,
+  maxBufferedBytes,
+  maxConnections,
+} from "../../../../src/agent/process/local-socket.js";
 
 async function listening(context: TestContext, handle: CommandHandler): Promise<LocalSocket> {
   const directory = mkdtempSync(join(tmpdir(), "pg-replica-socket-"));
@@ -124,5 +132,37 @@ test("a path that is too long for a Unix socket is refused by name", async () =>
       () => {},
     ).start(),
     /is longer than \d+ bytes/,
+  );
+});
+
+test("leaked connections are closed oldest first, and a running command keeps its own", async (context) => {
+  const finishers: Array<(result: string) => void> = [];
+  const socket = await listening(context, async (command) =>
+    command === "slow" ? new Promise((resolve) => finishers.push(resolve)) : command,
+  );
+  const slow = ask(socket.path, '{"command":"slow"}\n');
+  while (finishers.length === 0) await nextPass();
+  const leaked = Array.from({ length: maxConnections }, () => new PassThrough());
+  for (const one of leaked) socket.accept(one);
+  assert.deepEqual(await ask(socket.path, '{"command":"status"}\n'), { ok: true, result: "status" });
+  assert.deepEqual(
+    leaked.flatMap(({ destroyed }, at) => (destroyed ? at : [])),
+    [0, 1],
+  );
+  finishers[0]?.("done");
+  assert.deepEqual(await slow, { ok: true, result: "done" });
+});
+
+test("unfinished requests are limited in total", async (context) => {
+  const socket = await listening(context, async () => assert.fail("no command may run"));
+  const part = "x".repeat(128 * 1024);
+  const silent = new PassThrough();
+  const senders = Array.from({ length: maxBufferedBytes / part.length + 2 }, () => new PassThrough());
+  for (const one of [silent, ...senders]) socket.accept(one);
+  for (const one of senders) one.write(part);
+  await nextPass();
+  assert.deepEqual(
+    [silent, ...senders].flatMap(({ destroyed }, at) => (destroyed ? at : [])),
+    [1, 2],
   );
 });
