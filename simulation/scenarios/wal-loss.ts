@@ -1,5 +1,6 @@
 /** In quorum mode, one disk loses WAL that was acknowledged. The checks reject the loss of any commit. */
 import { currentHolder } from "../../src/control/state/queries.js";
+import { forceFailover } from "../faults/cluster/operator.js";
 import type { AgentHost } from "../world/agent/host.js";
 import { type WalHole, walLossKinds } from "../world/postgres/wal-loss.js";
 import type { Scenario, Script } from "./script.js";
@@ -24,6 +25,8 @@ function loseWal(script: Script, host: AgentHost, behind: AgentHost, how: WalHol
 
 async function expectCommitsKept(script: Script, old: AgentHost): Promise<void> {
   const { branch, visible } = old;
+  await script.until("the old primary to stop", () => !old.alive);
+  script.reconnect();
   const next = await script.until("a new primary", () => {
     const { writable } = script.cluster;
     return writable?.branch !== branch && writable;
@@ -99,7 +102,6 @@ const standbyRestartsWithoutWal: Scenario = {
     script.crashMachine(ahead.id);
     await script.until("it to have them again", () => ahead.upstream !== null && ahead.flushed > visible);
     script.crashMachine(primary.id, never);
-    script.reconnect();
     await expectCommitsKept(script, primary);
   },
 };
@@ -139,7 +141,21 @@ export const failingWalLosses: readonly Scenario[] = [
       await script.sleep(script.leaseMs / 10);
       primary.offUntilMs = script.world.nowMs + 2 * script.leaseMs;
       primary.killPostmaster();
-      script.reconnect();
+      await expectCommitsKept(script, primary);
+    },
+  },
+  {
+    name: "standby-forgets-before-operator-failover",
+    text: "An election does not pass over the old primary's higher position on the word of a standby that has lost WAL.",
+    knobs,
+    async run(script) {
+      const [primary, ahead, behind] = await confirmOnOneStandby(script);
+      loseWal(script, ahead, behind);
+      script.cutReplication(primary.id);
+      script.crashMachine(ahead.id);
+      await script.until("the standby to be back", () => ahead.reachable);
+      await script.sleep(script.leaseMs / 10);
+      forceFailover(script.agent(behind.id), null);
       await expectCommitsKept(script, primary);
     },
   },
@@ -153,7 +169,6 @@ export const failingWalLosses: readonly Scenario[] = [
       await script.until("the standby to be chosen", () => currentHolder(script.state) === ahead.id);
       loseWal(script, ahead, behind);
       ahead.stop("immediate");
-      script.reconnect();
       await expectCommitsKept(script, primary);
     },
   },
