@@ -12,7 +12,7 @@ export const crashes: readonly Mutant[] = [
     "crashed-primary-not-awaited",
     "invariant crash-keeps-commits",
     "A standby is chosen at once, although the crashed primary has commits that it lacks.",
-    "src/control/failover/election.js",
+    "src/control/failover/election/elect.js",
     { "if (crash.waits)": "if (false)" },
     crashing,
   ),
@@ -20,8 +20,11 @@ export const crashes: readonly Mutant[] = [
     "unknown-last-commit-counts-as-replicated",
     "invariant crash-keeps-commits",
     "The election waits only if the old primary has already reported where its commits end.",
-    "src/control/failover/crash-wait.js",
-    { "if (hasEveryCommit(input, chosen))": "if (finalCommitOf(input) === null || hasEveryCommit(input, chosen))" },
+    "src/control/failover/election/wait-for-commits.js",
+    {
+      "if (hasEveryCommit(admitted, chosen))":
+        "if (!ceilingOf(admitted, holder.id) || hasEveryCommit(admitted, chosen))",
+    },
     { ...crashing, orphansLinger: 1 },
   ),
   bug(
@@ -44,8 +47,11 @@ export const crashes: readonly Mutant[] = [
       "last-commit-final-on-arrival",
       "invariant crash-keeps-commits",
       "A last commit counts as final if it arrives after begin, although the primary may yet receive a confirmation.",
-      "src/control/failover/completeness.js",
-      { "knownIndex >= current.index": "heard.receivedAtMs >= input.phaseSinceMs" },
+      "src/control/failover/election/admit.js",
+      {
+        "knownIndex >= (input.state.current?.index ?? Number.POSITIVE_INFINITY)":
+          "input.gossip.get(node)?.receivedAtMs >= input.phaseSinceMs",
+      },
     ),
   ),
   exposedBy(
@@ -74,7 +80,7 @@ export const crashes: readonly Mutant[] = [
       "handover-not-awaited",
       "3",
       "The first standby that has the last commit is chosen, although the preferred one is about to be level.",
-      "src/control/failover/crash-wait.js",
+      "src/control/failover/election/wait-for-commits.js",
       { "handover !== null": "false" },
     ),
   ),

@@ -187,8 +187,8 @@ export const failover: readonly Mutant[] = [
     "lsn-only",
     "3",
     "The highest LSN wins, whatever its marker.",
-    "src/control/failover/positions.js",
-    { "const byToken = compareMarkers(a.token, b.token);": "const byToken = 0;" },
+    "src/control/failover/election/evidence.js",
+    { "compareMarkers(a.token, b.token) || ": "" },
     {
       ...failovers,
       profile: "tails",
@@ -228,10 +228,10 @@ export const failover: readonly Mutant[] = [
       "rejoining-counts",
       "invariant rejoining-has-no-position",
       "In quorum mode, the answer of a rejoining node counts as a position.",
-      "src/control/failover/sufficiency.js",
+      "src/control/failover/election/admit.js",
       {
-        "if (missing <= 0)":
-          'if (found.length > 0 && missing <= [...input.reports.values()].filter(({ kind }) => kind === "rejoining").length)',
+        "ceiling: null, remark: report?.kind":
+          'ceiling: report?.kind === "rejoining" ? { token: null, lsn: "0/0" } : null, remark: report?.kind',
       },
     ),
   ),
@@ -241,16 +241,16 @@ export const failover: readonly Mutant[] = [
       "no-holder-rule",
       "3",
       "The last primary's report is not sufficient alone.",
-      "src/control/failover/sufficiency.js",
-      { "if (found.some((candidate) => sufficesAlone(input, candidate)))": "if (false)" },
+      "src/control/failover/election/suffice.js",
+      { "if (hasEveryCommit(admitted, point))": "if (false)" },
     ),
   ),
   bug(
     "nofailover-skipped",
     "3",
     "The best position is ignored if its node is tagged nofailover.",
-    "src/control/failover/election.js",
-    { "const first = best(proven);": "const first = best(electable.length > 0 ? electable : proven);" },
+    "src/control/failover/election/choose.js",
+    { "highest(ballot.candidates)": "highest(ballot.eligible) ?? highest(ballot.candidates)" },
     { ...setChanges, nofailoverShare: 1, reloadMeanMs: 1000 },
   ),
   bug(

@@ -22,6 +22,7 @@ import { snapshots } from "./snapshots.js";
 import { standby } from "./standby.js";
 import { storage } from "./storage.js";
 import { switchover } from "./switchover.js";
+import { walLoss } from "./wal-loss.js";
 
 export type { Mutant } from "./mutant.js";
 
@@ -39,6 +40,7 @@ export const mutants: readonly Mutant[] = [
   ...lease,
   ...failover,
   ...crashes,
+  ...walLoss,
   ...liveness,
   ...sickNodes,
   ...exitNotice,

@@ -18,8 +18,8 @@ export const liveness: readonly Mutant[] = [
       "election-waits-for-hung-log",
       "3",
       "The last commit of a primary whose Raft log hangs never counts as final.",
-      "src/control/failover/completeness.js",
-      { "heard.gossip.lastCommit?.heardOf ?? 0": "0" },
+      "src/control/failover/election/admit.js",
+      { "heard?.lastCommit?.heardOf ?? 0": "0" },
     ),
   ),
   exposedBy(
@@ -118,8 +118,8 @@ export const liveness: readonly Mutant[] = [
       "unreachable-primary-is-chosen-again",
       "invariant majority-makes-progress",
       "A primary that nobody can connect to wins the election that should replace it.",
-      "src/control/failover/election.js",
-      { "insteadOfUnreachable(input, recruit, first, shortlist)": "null" },
+      "src/control/failover/election/choose.js",
+      { "insteadOfUnreachable(input, recruit, shortlist, first)": "null" },
     ),
   ),
   exposedBy(

@@ -34,8 +34,8 @@ export const sickNodes: readonly Mutant[] = [
       "target-is-not-awaited",
       "invariant operator-gets-out",
       "Another standby is promoted before the operator's candidate can fetch its WAL.",
-      "src/control/failover/election.js",
-      { "whyTargetIsAwaited(input, recruit, ballot.contenders, chosen)": "null" },
+      "src/control/failover/election/elect.js",
+      { "whyTargetIsAwaited(input, recruit, ballot, chosen)": "null" },
     ),
   ),
   exposedBy(
@@ -44,8 +44,8 @@ export const sickNodes: readonly Mutant[] = [
       "bound-need-not-be-reached",
       "invariant quorum-keeps-commits",
       "A standby that is still replaying counts although the winner lacks some of its WAL.",
-      "src/control/failover/wal-bound.js",
-      { "reachesBound(position, bound))": "true)" },
+      "src/control/failover/election/admit.js",
+      { "return { ceiling: claim, remark:": 'return { ceiling: { ...claim, lsn: "0/0" }, remark:' },
     ),
   ),
   exposedBy(

@@ -65,10 +65,10 @@ export const sites: readonly Mutant[] = [
     "site-reserve-counts",
     "6",
     "The position of a standby outside the set counts towards an election.",
-    "src/control/failover/election.js",
+    "src/control/failover/election/ballot.js",
     {
-      "const counted = positionsOf(input, electorate);":
-        "const counted = positionsOf(input, [...electorate, ...dataVoters(input).filter((one) => isReserve(state, one))]);",
+      "members: state.durability.members,":
+        "members: [...new Set([...state.durability.members, ...candidates.map(({ node }) => node)])],",
     },
     {
       ...required,
@@ -85,10 +85,10 @@ export const sites: readonly Mutant[] = [
     "site-preferred-when-behind",
     "3",
     "The preferred site wins although it lacks commits.",
-    "src/control/failover/election.js",
+    "src/control/failover/election/choose.js",
     {
-      "const level = electable.filter(({ report }) => comparePositions(report, first.report) === 0);":
-        "const level = electable.sort((a, b) => comparePreference(input.state, a.member, b.member)).slice(0, 1);",
+      "const level = eligible.filter((candidate) => comparePoints(candidate, first) === 0);":
+        "const level = [...eligible].sort((a, b) => byRank(input, { ...a, token: b.token, lsn: b.lsn }, b)).slice(0, 1);",
     },
     under({ sites: { preferred: "west" } }),
   ),

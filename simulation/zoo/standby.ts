@@ -132,7 +132,7 @@ export const standby: readonly Mutant[] = [
       "standby-successor-lacks-offer",
       "16",
       "The successor of the first primary lacks the upstream's last WAL.",
-      "src/control/failover/election.js",
+      "src/control/failover/election/ballot.js",
       { "if (origin === undefined)": "if (true)" },
     ),
   ),

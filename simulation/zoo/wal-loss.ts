@@ -1,0 +1,46 @@
+/** Bugs that let one bad disk lose acknowledged commits in quorum mode. Release 0.9.0 had the first two. */
+import { shortOffer, shortRecovery, standbyLosesUnreplayedWal } from "../scenarios/wal-loss.js";
+import { bug, exposedBy, type Mutant } from "./mutant.js";
+
+const rule = "invariant quorum-keeps-commits";
+const admit = "src/control/failover/election/admit.js";
+
+export const walLoss: readonly Mutant[] = [
+  exposedBy(
+    shortOffer,
+    bug(
+      "offer-proves-commits",
+      rule,
+      "The end of a crashed primary's offer proves that a standby has every commit.",
+      admit,
+      {
+        "const final = offer?.isFinal":
+          "if (offered) return { ceilings: [ceilingAt(node, offered)], walEnd: null }; const final = offer?.isFinal",
+      },
+    ),
+  ),
+  exposedBy(
+    shortRecovery,
+    bug(
+      "recovered-primary-is-trusted",
+      rule,
+      "A primary's position after recovery suffices before the standbys have answered.",
+      admit,
+      {
+        "&& mayBeContradicted(input, claims)": "&& false",
+      },
+    ),
+  ),
+  exposedBy(
+    standbyLosesUnreplayedWal,
+    bug(
+      "damaged-standby-counts",
+      rule,
+      "A standby vouches for its position although it has confirmed WAL that it cannot replay.",
+      admit,
+      {
+        "report.damagedUpTo !== undefined": "false",
+      },
+    ),
+  ),
+];
