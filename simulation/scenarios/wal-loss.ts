@@ -23,6 +23,13 @@ function loseWal(script: Script, host: AgentHost, behind: AgentHost, how: WalHol
   script.expect(host.loseWal(how, behind.written), `node ${host.id} to lose WAL`);
 }
 
+/** Crashes the primary, and restarts the agents whose memory of its gossip would expose a short recovery. */
+function crashUnremembered(script: Script, primary: AgentHost, behind: AgentHost): void {
+  primary.stop("immediate");
+  script.crashAgent(primary.id);
+  script.crashAgent(behind.id);
+}
+
 async function expectCommitsKept(script: Script, old: AgentHost): Promise<void> {
   const { branch, visible } = old;
   await script.until("the old primary to stop", () => !old.alive);
@@ -55,9 +62,8 @@ export const shortRecovery: Scenario = {
   async run(script) {
     const [primary, ahead, behind] = await confirmOnOneStandby(script);
     loseWal(script, primary, behind, "zeroed");
-    primary.stop("immediate");
-    script.crashAgent(primary.id);
-    script.freezeAgent(ahead.id, script.leaseMs);
+    crashUnremembered(script, primary, behind);
+    script.freezeAgent(ahead.id, 2 * script.leaseMs);
     await expectCommitsKept(script, primary);
   },
 };
@@ -121,13 +127,34 @@ const bothCopiesLost: Scenario = {
   },
 };
 
-export const walLosses: readonly Scenario[] = [standbyLosesUnreplayedWal, standbyRestartsWithoutWal, bothCopiesLost];
+const primaryAndKeeperLost: Scenario = {
+  name: "short-recovery-without-standby",
+  text: "A primary that recovers with too little WAL is trusted once the standby with the rest is given up, and the check excuses that.",
+  knobs,
+  async run(script) {
+    const [primary, ahead, behind] = await confirmOnOneStandby(script);
+    const { branch } = primary;
+    loseWal(script, primary, behind);
+    crashUnremembered(script, primary, behind);
+    script.crashMachine(ahead.id, never);
+    script.reconnect();
+    await script.until("a new primary", () => script.cluster.writable?.branch !== branch && script.cluster.writable);
+    script.expect(script.cluster.marks.lostWithTwoFaults === 1, "the commits to be lost");
+  },
+};
 
-/** The election does not pass these yet. */
-export const failingWalLosses: readonly Scenario[] = [
+export const walLosses: readonly Scenario[] = [
   shortOffer,
   shortRecovery,
   ...holeInOffer,
+  standbyLosesUnreplayedWal,
+  standbyRestartsWithoutWal,
+  bothCopiesLost,
+  primaryAndKeeperLost,
+];
+
+/** The election does not pass these yet. */
+export const failingWalLosses: readonly Scenario[] = [
   {
     name: "standby-forgets-before-election",
     text: "If a standby restarts without commits that it has confirmed, the crashed primary's healthy host supplies them.",

@@ -21,8 +21,6 @@ import { type ClusterKnobs, drawClusterKnobs } from "../world/conditions/knobs.j
 import type { StackOptions } from "./options.js";
 
 const never = Number.POSITIVE_INFINITY;
-/** Off until the election survives a bad disk; then 0.5. */
-const walLossEveryLeases = never;
 
 /** Draws the cluster's knobs and adapts the world's to them. Values in `options` take precedence. */
 export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
@@ -98,7 +96,7 @@ export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
         adoptsFirstNode: false,
       }),
     // Only one disk may be bad at a time.
-    ...(losesWal && { walLossEveryMs: walLossEveryLeases * knobs.leaseMs, diskFaults: false, permitRollbackChance: 0 }),
+    ...(losesWal && { walLossEveryMs: knobs.leaseMs / 2, diskFaults: false, permitRollbackChance: 0 }),
     ...given,
     ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
   };

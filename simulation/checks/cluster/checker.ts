@@ -299,6 +299,7 @@ export class Checker implements ClusterObserver {
   committed(command: Command, before: ControlState, state: ControlState): void {
     checkSets(state);
     this.#votes.committed(state);
+    this.#walLoss.committed(command);
     this.swaps.committed(before, state);
     this.backups.committed(command, before, state);
     this.operations.committed(command, before, state);
@@ -373,9 +374,9 @@ export class Checker implements ClusterObserver {
     // The node may have lost WAL since it reported. It must not open then.
     const end = this.#walLoss.loserOf(promised) === server ? fromLsn(lsn) : server.flushed;
     if (holds(server.branch, end, promised.branch, promised.at)) return;
-    this.#walLoss.chosenWithout(promised, command, before);
-    if (tokensEqual(this.#pledged.get(node) ?? null, token) && !this.#walLoss.isExcused(promised))
-      this.#lost(server, promised);
+    const hasReported = (id: NodeId) => tokensEqual(this.#pledged.get(id) ?? null, token);
+    this.#walLoss.chosenWithout(promised, command, before, hasReported);
+    if (hasReported(node) && !this.#walLoss.isExcused(promised)) this.#lost(server, promised);
   }
 
   /** Since WAL is ordered, the promise covers everything before its first record. */

@@ -102,6 +102,12 @@ export class CrashChecks {
     return contact !== undefined && contact.sinceMs < atMs && atMs - contact.lastMs <= this.#longestGapMs;
   }
 
+  /** For how long that leader had not heard from the node's agent. */
+  unheardByProposerMs(id: NodeId, { by, atMs }: Command, { members }: ControlState): number {
+    const leader = members.findLast(({ name }) => name === by)?.id;
+    return leader === id ? 0 : atMs - (this.#contacts.get(`${id} ${leader}`)?.lastMs ?? 0);
+  }
+
   get #longestGapMs(): number {
     return longestGap * Math.min(this.#shortestLeaseMs, this.#cluster.truth.leaseMs);
   }

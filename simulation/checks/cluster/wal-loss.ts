@@ -3,20 +3,25 @@
  * which no election could tell from the loss of a single host.
  */
 
+import { holderWaitMs } from "../../../src/control/failover/lease.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { Command } from "../../../src/control/state/entries.js";
+import type { NodeId } from "../../../src/raft/types.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import type { Server } from "../../world/postgres/server.js";
 import { holds, type WalPosition } from "../../world/postgres/wal.js";
 import type { CrashChecks } from "./crashes.js";
 
+type Contacts = Pick<CrashChecks, "isHeardByProposer" | "unheardByProposerMs">;
+
 export class WalLossChecks {
   readonly #cluster: Cluster;
-  readonly #contacts: Pick<CrashChecks, "isHeardByProposer">;
+  readonly #contacts: Contacts;
   /** The server whose lost records an election was allowed to give up. */
   #excused: Server | null = null;
+  #electionSinceMs = 0;
 
-  constructor(cluster: Cluster, contacts: Pick<CrashChecks, "isHeardByProposer">) {
+  constructor(cluster: Cluster, contacts: Contacts) {
     this.#cluster = cluster;
     this.#contacts = contacts;
   }
@@ -29,21 +34,46 @@ export class WalLossChecks {
     });
   }
 
+  committed(command: Command): void {
+    if (command.type === "begin") this.#electionSinceMs = command.atMs;
+  }
+
   /**
-   * Call when a node is chosen without this commit. The loss is excused in two cases:
-   * - No other member of the set has the commit, as when the primary has committed alone.
-   * - The bad disk is not the last primary's, and the leader hears from no member that has the commit. The leader then sees
-   *   what it would see if those hosts were lost and no disk were bad, and must go on.
+   * Call when a node is chosen without this commit. The loss is excused if each member of the set that still has the commit
+   * has failed too, or if there is none, as when the primary has committed alone.
+   * - After a standby's disk, it is enough that the leader does not hear from the member. The leader then sees what it would
+   *   see if that host were lost and no disk were bad, and must go on at once.
+   * - After the disk of a primary, whose word is known to be doubtful, the election must also have waited for the member.
+   *   It cannot wait for ever, because the cluster must survive a restart of its primary after the loss of a standby.
+   * @param hasReported whether a member has sent its position for this election
    */
-  chosenWithout(commit: WalPosition, command: Command, before: ControlState): void {
+  chosenWithout(
+    commit: WalPosition,
+    command: Command,
+    before: ControlState,
+    hasReported: (id: NodeId) => boolean,
+  ): void {
+    const { servers, world } = this.#cluster;
     const loser = this.loserOf(commit);
-    if (loser === undefined) return;
+    // A standby whose replay has met the hole knows what it has confirmed.
+    if (loser === undefined || loser.receivedPastHole !== null) return;
+    const wasPrimary = loser.id === before.lastGranted?.holder || loser.id === loser.lostRecords?.branch.writer;
+    const waitMs = holderWaitMs(before.leaseMs) * (1 - 2 * world.knobs.clockRateBound) - 2;
+    const hasFailed = (id: NodeId): boolean => {
+      const isHeard = this.#contacts.isHeardByProposer(id, command, before);
+      if (!wasPrimary) return !isHeard;
+      const waitedMs = Math.max(
+        command.atMs - this.#electionSinceMs,
+        this.#contacts.unheardByProposerMs(id, command, before),
+      );
+      return waitedMs >= waitMs && !(isHeard && hasReported(id));
+    };
     const keepers = before.durability.members.filter((id) => {
-      const server = this.#cluster.servers[id];
-      return server && !server.retired && holds(server.branch, server.recoverableEnd, commit.branch, commit.at);
+      const server = servers[id];
+      const isIntact = server !== undefined && !server.retired && server.rejoin === null;
+      return isIntact && holds(server.branch, server.recoverableEnd, commit.branch, commit.at);
     });
-    const isUnheard = keepers.every((id) => !this.#contacts.isHeardByProposer(id, command, before));
-    if (keepers.length === 0 || (loser.id !== before.lastGranted?.holder && isUnheard)) this.#excused = loser;
+    if (keepers.every(hasFailed)) this.#excused = loser;
   }
 
   isExcused(commit: WalPosition): boolean {
