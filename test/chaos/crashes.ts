@@ -3,11 +3,12 @@ import type { LoggedNode } from "./full-copies.js";
 import { NewLines } from "./new-lines.js";
 
 /** What the run did to a node that can crash its server. */
-export type Injection = "kill" | "fullDisk";
+export type Injection = "kill" | "fullDisk" | "walLost";
 
 const explained: Record<Injection, RegExp> = {
   kill: /terminated by (signal 9\b|SIGKILL)/,
   fullDisk: /No space left on device/,
+  walLost: /could not locate a valid checkpoint record/,
 };
 
 /** As the postmaster reports its children, and as `supervise` reports the postmaster. */

@@ -1,5 +1,5 @@
 // What happens to a node, and what heals it again. Every fault ends by itself; nobody helps a node come back, except
-// that the operator makes a node with an empty disk anew.
+// that the operator makes a node anew whose disk is empty or has lost its last checkpoint.
 
 import "../support/features.js";
 import { readdirSync } from "node:fs";
@@ -19,6 +19,7 @@ import { siteOf } from "../lab/sites.js";
 import { ask, names } from "../support/checks.js";
 import { pgReplica } from "../support/commands.js";
 import { freeze, freezeHost } from "../support/freeze.js";
+import { loseWal } from "./lost-wal.js";
 import type { Mode } from "./mode.js";
 import type { FaultName, Plan } from "./plan.js";
 import { diskOf, failPower } from "./power.js";
@@ -123,6 +124,7 @@ const faults: Record<FaultName, Fault> = {
     await delay(lastsMs);
     await rejoin(cluster, node, others);
   },
+  walLost: ({ cluster, node, lastsMs, random }) => loseWal(cluster, node, lastsMs, random),
   partition: (hit) => cutFor(hit, isolation(hit.node.name, hit.others)),
   offline: (hit) => cutFor(hit, isolation(hit.node.name, [...hit.others, outside])),
   mute: (hit) => cutFor(hit, muteness(hit.node.name, hit.others)),

@@ -165,8 +165,8 @@ async function disturb(
   });
   for (const { fault, node } of plans) {
     totals.addFault(fault);
-    if (fault === "serverDies") totals.crashes.expect("kill", [node]);
-    if (fault === "fullDisk") totals.crashes.expect("fullDisk", [node]);
+    if (fault === "serverDies" || fault === "walLost") totals.crashes.expect("kill", [node]);
+    if (fault === "fullDisk" || fault === "walLost") totals.crashes.expect(fault, [node]);
   }
   console.error(`round ${round}: ${describePlan(plans)}`);
   await ((stage.rotations ?? stage.generations)?.during(() => inflict(stage, plans)) ?? inflict(stage, plans));

@@ -8,8 +8,8 @@ import { type OutageName, outageNames } from "./power-plan.js";
 import { notWithStreams, type StreamFaultName, streamFaultNames } from "./streams/plan.js";
 
 const needDevices: readonly string[] = [...deviceFaults, "outages", ...outageNames];
-/** Another operation and a removal are refused during an operation. */
-const notWithOperation: readonly string[] = ["rollingRestart", "memberLeaves"];
+/** Another operation, a removal and the reinit that lost WAL can need are refused during an operation. */
+const notWithOperation: readonly string[] = ["rollingRestart", "memberLeaves", "walLost"];
 /** The credentials are not on the disk that loses power. */
 const notWithRotation: readonly string[] = [...notWithOperation, "powerFails"];
 /** A stopped cluster also refuses a change of its mode, and a wiped disk may have the only restored copy. */

@@ -40,6 +40,7 @@ export const faultNames = [
   "modeChanges",
   "memberLeaves",
   "diskWiped",
+  "walLost",
   ...labFaults,
 ] as const;
 export type FaultName = (typeof faultNames)[number];
@@ -54,6 +55,12 @@ const alone: ReadonlyArray<readonly FaultName[]> = [
   // The mode is changed in every node's files. A power failure takes those away, and a sick disk would block this program.
   ...deviceFaults.map((fault) => ["modeChanges", fault] as const),
 ];
+
+/**
+ * These have their round to themselves. A node cannot be hit by a second fault while its site is switched off, and the
+ * guarantee does not cover a bad disk together with the failure of the node that has the other copy.
+ */
+export const wholeRound: readonly FaultName[] = ["siteDies", "walLost"];
 
 /** About half of the faults outlast the lease and the failover delay, and the others only make clients wait. */
 const longestFaultMs = 12_000;
@@ -117,9 +124,8 @@ export function planRound(random: Random, { nodes, primary, count, faults, small
       seed: random.integer(0, 4294967295),
     });
   }
-  // A node cannot be hit by a second fault while its site is switched off.
-  const siteDies = plans.find(({ fault }) => fault === "siteDies");
-  return siteDies === undefined ? plans : [{ ...siteDies, startsAfterMs: 0 }];
+  const only = plans.find(({ fault }) => wholeRound.includes(fault));
+  return only === undefined ? plans : [{ ...only, startsAfterMs: 0 }];
 }
 
 export function describePlan(plans: readonly Plan[]): string {

@@ -23,10 +23,10 @@ export const amountsTo: Record<StreamFaultName, readonly FaultName[]> = {
 };
 
 /**
- * These take away what the streams are compared against. A mode change suspends the guarantee, and a node with a full
- * disk gives up retained WAL by design.
+ * These take away what the streams are compared against. A mode change suspends the guarantee, a node with a full
+ * disk gives up retained WAL by design, and a bad disk loses it.
  */
-export const notWithStreams: readonly string[] = ["modeChanges", "fullDisk"];
+export const notWithStreams: readonly string[] = ["modeChanges", "fullDisk", "walLost"];
 
 /** Prefers the faults used least, so that a short run covers as many as possible. */
 export function planStreamFault(

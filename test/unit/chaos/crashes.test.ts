@@ -16,6 +16,7 @@ test("a signal or PANIC is a crash unless the matching fault was injected", () =
   assert.deepEqual(findCrashes([killed, noSpace], ["kill"]), [noSpace]);
   assert.deepEqual(findCrashes([killed, noSpace], ["fullDisk"]), [killed]);
   assert.deepEqual(findCrashes([segfault, abort, panic], ["kill", "fullDisk"]), [segfault, abort, panic]);
+  assert.deepEqual(findCrashes([panic, noSpace], ["walLost"]), [noSpace]);
 });
 
 test("the abort that follows a PANIC is not a second crash", () => {

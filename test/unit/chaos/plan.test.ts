@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../../simulation/engine/random.js";
-import { type FaultName, faultNames, planRound, type Round } from "../../chaos/plan.js";
+import { type FaultName, faultNames, planRound, type Round, wholeRound } from "../../chaos/plan.js";
 
 const round: Round = {
   nodes: ["a", "b", "c", "d", "e"],
@@ -25,7 +25,7 @@ test("the faults of a round hit different nodes, the primary more often than not
   let primary = 0;
   for (let at = 0; at < 200; at++) {
     const plans = planRound(random, { ...round, primary: "c" });
-    assert.equal(plans.length, plans[0]?.fault === "siteDies" ? 1 : 2);
+    assert.equal(plans.length, plans.some(({ fault }) => wholeRound.includes(fault)) ? 1 : 2);
     assert.equal(new Set(plans.map(({ node }) => node)).size, plans.length);
     if (plans.some(({ node }) => node === "c")) primary++;
   }
@@ -44,6 +44,13 @@ test("a round wipes at most one disk, and fills only small disks", () => {
     assert.ok(plans.filter(({ fault }) => fault === "diskWiped").length <= 1);
     for (const { fault, node } of plans) assert.ok(fault !== "fullDisk" || round.smallDisks.has(node), node);
   }
+});
+
+test("a disk loses WAL only in a round without other faults", () => {
+  const random = new Random(9, 0);
+  const rounds = Array.from({ length: 100 }, () => planRound(random, { ...round, faults: ["walLost", "diskWiped"] }));
+  const sizes = rounds.filter((plans) => plans.some(({ fault }) => fault === "walLost")).map(({ length }) => length);
+  assert.deepEqual([...new Set(sizes)], [1]);
 });
 
 test("a round has each cluster-wide fault at most once, and never removes the primary", () => {
