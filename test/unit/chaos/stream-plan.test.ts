@@ -11,7 +11,7 @@ test("--streams adds the stream faults and leaves out those that suspend what it
   assert.deepEqual([plain.streamFaults, streams.streamFaults], [[], streamFaultNames]);
   const kept: string[] = [...streams.only, ...streams.accidents];
   const left = [...plain.only, ...plain.accidents].filter((name) => !kept.includes(name));
-  assert.deepEqual(left, ["modeChanges", "fullDisk", "powerFails", "crawlingDisk", "hungDisk"]);
+  assert.deepEqual(left, ["modeChanges", "walLost", "fullDisk", "powerFails", "crawlingDisk", "hungDisk"]);
 });
 
 test("a fault that does not go with the load is refused", () => {
