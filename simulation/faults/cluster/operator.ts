@@ -82,11 +82,15 @@ export function repair({ world, servers }: Cluster, disks: Disks, agent: AgentPr
     if (member.tags.nofailover || member.tags.nosync !== clearedTags(member.tags).nosync)
       agent.propose({ type: "updateMember", member: { ...member, tags: clearedTags(member.tags) } });
   }
-  const hasLostOnlyCopy = (id: number) => state.durability.acks === 0 && Boolean(servers[id]?.lostRecords);
-  const isLost = (id: number) => memberById(state, id) === undefined || disks.isMissed(id) || hasLostOnlyCopy(id);
+  const { acks, members } = state.durability;
+  // The other copy of a commit does not exist, or may have been on a node that is being re-cloned.
+  const mayHaveLostOnlyCopy = (id: number) =>
+    Boolean(servers[id]?.lostRecords) &&
+    (acks === 0 || members.some((other) => other !== id && servers[other]?.rejoin));
+  const isLost = (id: number) => memberById(state, id) === undefined || disks.isMissed(id) || mayHaveLostOnlyCopy(id);
   const isBlocked =
     state.phase.kind === "recruit"
-      ? !state.phase.allowDataLoss && state.durability.members.some(isLost)
+      ? !state.phase.allowDataLoss && members.some(isLost)
       : disks.isMissed(currentHolder(state) ?? 0);
   if (isBlocked) agent.command("failover", { allow_data_loss: true });
 }
