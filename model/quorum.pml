@@ -14,6 +14,10 @@
  * - A node with a bound does not pledge. Every node that has not reported may have one, since fewer bounds only help less.
  * - WAL that a standby fetches from another node is WAL that it could have received from the primary.
  *
+ * Any one disk can lose the end of its WAL. Its node restarts, and nobody knows of the loss. That is modelled just before an
+ * election, since the node can only get the WAL back in between. A restarted node counts once all members have answered, or
+ * once the silent ones are given up. The latter is a second failure, so only nodes with sound disks count that way here.
+ *
  * Property no_lost_commit: every new primary has each commit that was acknowledged under the guarantee, or that the
  * primary had acknowledged when the guarantee began.
  * Property no_lost_read: every new primary has each commit that an earlier one inherited and opened with.
@@ -25,10 +29,15 @@
  *
  * too_few_positions breaks no_lost_commit: an election needs one position fewer than N - k.
  * former_primary_suffices breaks no_lost_commit: the report of any earlier primary is enough for an election.
+ * offer_suffices breaks no_lost_commit: the end of the last primary's WAL files proves that a standby has every commit.
+ * own_position_suffices breaks no_lost_commit: the last primary's position is enough without the other members' answers.
+ * own_position_counts breaks no_lost_commit: the last primary's position is one of N - k without the other members' answers.
+ * restarted_standby_counts breaks no_lost_commit: a restarted standby is one of N - k without the other members' answers.
  * no_pledge breaks no_lost_commit: a standby keeps streaming from the old primary after its report.
  * markers_not_ranked breaks no_lost_commit: positions compare by their LSNs alone.
  * absent_nodes_lack_marker breaks no_lost_commit: a promotion counts as unopened if too few reports show its marker.
  * any_node_may_win breaks no_lost_commit: the election passes over nodes whose reports it needs.
+ * one_disk_outweighs breaks no_lost_commit: a restarted node helps to pass over a higher position.
  * bound_not_reached breaks no_lost_commit: a node with a bound counts although the winner is behind that bound.
  * bound_during_lease breaks no_lost_commit: a node reads its bound while the old primary can still acknowledge commits.
  * opened_holder_has_bound breaks no_lost_commit: a primary that has opened gives the position at which it was chosen.
@@ -69,6 +78,8 @@ byte inForceSince = NONE;
 /* Each node's disk. `newest` is the newest token that it has pledged, followed or held. */
 byte wal[NODES] = MARKER(0);
 byte newest[NODES];
+/* The node that has lost the commit, until it has it again. */
+byte badDisk = NONE;
 
 /* The newest granted holder (src/agent/server/sync-standbys.ts). */
 byte list, listAcks;
@@ -78,11 +89,11 @@ bool isOpen = true;
 bool hasLease = true;
 
 /* What clients know of the commit. */
-mtype = { unwritten, written, acknowledgedEarly, read, acknowledged };
+mtype = { unwritten, written, acknowledgedEarly, read, acknowledged, givenUp };
 mtype commit = unwritten;
 
 /* Used within one step. They have these values between steps, so that they add no states. */
-byte node, token, reports, bounds, set, k, nodes, position[NODES];
+byte node, token, lost, reports, bounds, set, k, nodes, position[NODES];
 byte each = NODES;
 
 #define PRIMARY holder[granted]
@@ -137,14 +148,20 @@ inline installList() {
   isProven = false
 }
 
-/* ---- the election (src/control/failover) ---- */
+/* ---- the election (src/control/failover/election) ---- */
 
-/* tooFew in sufficiency.ts */
+/* judge in admit.ts: the node with the bad disk counts only if every member vouches for the winner, or by the broken rule. */
+#define ANSWERS(found) (BROKEN(one_disk_outweighs) -> (found) | reports : (found))
+#define TRUSTED(found, isExempt) (badDisk == NONE || (isExempt) || (members & ~ANSWERS(found)) == 0 -> (found) : (found) & ~BIT(badDisk))
+#define IS_EXEMPT (badDisk == PRIMARY -> BROKEN(own_position_counts) : BROKEN(restarted_standby_counts))
+
+/* shortfall in suffice.ts */
 #define SUFFICE(found) \
-  (HAS(found, PRIMARY) || HAS(found, holder[0]) && BROKEN(former_primary_suffices) || \
-   SIZE(found) + (BROKEN(too_few_positions) -> 1 : 0) >= SIZE(members) - acks)
+  (HAS(TRUSTED(found, BROKEN(own_position_suffices)), PRIMARY) || HAS(found, holder[0]) && BROKEN(former_primary_suffices) || \
+   wal[node] >= wal[PRIMARY] && BROKEN(offer_suffices) || \
+   SIZE(TRUSTED(found, IS_EXEMPT)) + (BROKEN(too_few_positions) -> 1 : 0) >= SIZE(members) - acks)
 
-/* provenReport in positions.ts: WAL of a promotion that cannot have opened does not count. */
+/* withoutUnopened in admit.ts: WAL of a promotion that cannot have opened does not count. */
 inline provePositions() {
   for (each : 0 .. NODES - 1) { position[each] = wal[each] }
   token = current;
@@ -168,7 +185,7 @@ inline provePositions() {
 /* The bound of a holder that has not opened is the position at which it was chosen (src/agent/failover/wal-bound.ts). */
 #define BOUND(n) ((n) == PRIMARY && (!isOpen || BROKEN(opened_holder_has_bound)) -> wal[n] & (MARKER(granted) - 1) | MARKER(0) : wal[n])
 
-/* Unless the positions in `found` suffice, adds the bounds that `node` has reached (wal-bound.ts). Clears `reports` if those are too few. */
+/* Unless the positions in `found` suffice, adds the bounds that `node` has reached. Clears `reports` if those are too few. */
 inline requireEnough(found) {
   if
   :: SUFFICE(found)
@@ -180,7 +197,7 @@ inline requireEnough(found) {
   fi
 }
 
-/* chooseInQuorumMode in election.ts. Clears `reports` unless `node` may win with them. Without a set, any node may. */
+/* chooseInQuorumMode in choose.ts. Clears `reports` unless `node` may win with them. Without a set, any node may. */
 inline judgeElection() {
   if
   :: members == 0
@@ -205,6 +222,20 @@ inline judgeElection() {
   fi
 }
 
+/* A primary that has committed alone can lose the only copy. */
+inline judgeBadDisk() {
+  FILTER(HAS(members, each) && HAS_COMMIT(each));
+  if
+  :: badDisk != NONE && !HAS_COMMIT(node) && nodes == 0 ->
+     printf("the set has lost its only copy of the commit\n");
+     commit = givenUp
+  :: else ->
+     REACHED(commit_survives_bad_primary, commit == acknowledged && badDisk == PRIMARY);
+     REACHED(commit_survives_bad_standby, commit == acknowledged && badDisk != NONE && badDisk != PRIMARY)
+  fi;
+  nodes = 0
+}
+
 inline promote() {
   printf("the nodes %d pledge and report, and node %d is chosen\n", reports, node);
   REACHED(election_during_change, target != 0 && commit == acknowledged && !HAS(reports, PRIMARY));
@@ -217,10 +248,33 @@ inline promote() {
   for (each : 0 .. NODES - 1) {
     WHEN(HAS(reports, each) && (each == node || each == PRIMARY || !BROKEN(no_pledge)), newest[each] = current)
   }
+  /* A primary that has lost WAL has crashed. */
+  WHEN(lost != 0 && badDisk == PRIMARY, newest[badDisk] = current);
   /* promotedIn */
   WHEN(!HAS(target, node) && !BROKEN(target_kept), target = 0; targetAcks = 0);
   /* No election follows the last one. Forgetting the set only saves states. */
-  WHEN(current == FAILOVERS, members = 0; acks = 0; target = 0; targetAcks = 0; opened = 0)
+  WHEN(current == FAILOVERS, members = 0; acks = 0; target = 0; targetAcks = 0; opened = 0; badDisk = NONE)
+}
+
+/* A disk loses the commit and any later records, and perhaps the markers before it once `opened` is committed. */
+inline maybeLoseWal() {
+  if
+  :: true
+  :: badDisk == NONE && (commit == acknowledged || commit == read) ->
+     select(node : 0 .. NODES - 1);
+     if
+     :: HAS_COMMIT(node) ->
+        badDisk = node;
+        lost = wal[node] & ~((wal[node] & ANY_COMMIT) - 1);
+        if
+        :: lost != wal[node] - MARKER(0) && HAS(opened, granted) -> lost = wal[node] - MARKER(0)
+        :: true
+        fi;
+        wal[node] = wal[node] - lost;
+        printf("node %d loses the end of its WAL\n", node)
+     :: else
+     fi
+  fi
 }
 
 active proctype leader() provided (GOES_ON) {
@@ -230,13 +284,16 @@ end:
        chooseSet(PRIMARY);
        d_step { changingTo() } }
   :: atomic { current < FAILOVERS ->
+       maybeLoseWal();
        /* The standbys of the first primary are alike, so it is enough that one of them can win. */
        select(node : 0 .. (current == 0 -> 1 : NODES - 1));
        chooseWith(reports, node);
        d_step { judgeElection(); skip }
        if
-       :: reports == 0
+       /* Without an election, take the loss back. It can as well happen before the next attempt. */
+       :: reports == 0 -> WHEN(lost != 0, wal[badDisk] = wal[badDisk] + lost; badDisk = NONE)
        :: reports != 0 ->
+          d_step { judgeBadDisk() }
           /* Under the second_site rule, "promote" carries a set change, and a node outside the old set can win.
            * The last election's change would have no effect. */
           REACHED(outsider_chosen, members != 0 && !HAS(members, node));
@@ -248,6 +305,7 @@ end:
           d_step { promote() }
        fi;
        reports = 0;
+       lost = 0;
        node = 0 }
   :: d_step { granted < current ->
        printf("node %d is granted the lease and installs its list\n", holder[current]);
@@ -289,7 +347,8 @@ end:
   :: d_step { SERVES(granted) && hasLease && HAS_MARKER(PRIMARY) && !isOpen && (isProven || BROKEN(opens_without_proof)) ->
        printf("the primary opens\n");
        isOpen = true;
-       WHEN(inForceSince != NONE && HAS_COMMIT(PRIMARY) && commit != acknowledged, REACHED(inherited_commit_read, true); commit = read) }
+       WHEN(inForceSince != NONE && HAS_COMMIT(PRIMARY) && commit != acknowledged && commit != givenUp,
+            REACHED(inherited_commit_read, true); commit = read) }
   :: d_step { current == granted && isOpen && !HAS(opened, granted) ->
        printf("opened commits\n");
        marked = marked | BIT(granted);
@@ -350,6 +409,7 @@ end:
                :: else -> wal[SELF] = UPSTREAM
                fi }
           fi;
+          WHEN(badDisk == SELF && HAS_COMMIT(SELF), badDisk = NONE);
           newest[SELF] = token
        :: else
        fi;
