@@ -1,6 +1,7 @@
 /** The `failover` command, which begins as a switchover if the primary is healthy. */
 import * as v from "valibot";
 import { quorumPolicy } from "../../control/failover/quorum/sync-set.js";
+import { whySuccessorWouldWait } from "../../control/failover/succession.js";
 import { whyNoCandidate } from "../../control/failover/switchover.js";
 import { currentHolder, isMarked, nodeName } from "../../control/state/queries.js";
 import type { Token } from "../../control/values/token.js";
@@ -208,6 +209,7 @@ async function replaceOpenPrimary(
     await startSwitchover(context, current, chosen, args);
     return warning === null ? started(chosen) : `${started(chosen)}; ${warning}`;
   }
+  requireSuccessor(node, context, target);
   // An explicit failover may be an emergency even though the primary still holds its lease, so its switchover skips the
   // readiness checks and has a time limit. Fail over at once if a switchover is already running or the primary is slow.
   // A slow primary's checkpoint would not finish in time, and would only delay the last commits further.
@@ -219,6 +221,19 @@ async function replaceOpenPrimary(
   await startSwitchover(context, current, target, args);
   void failOverIfSlow({ ...context, gossip: node.gossip, log: node.log }, limited);
   return `${started(target)}; a failover takes its place after ${switchoverLimitMs / 1000} s`;
+}
+
+/** @throws CommandError if stopping the working primary would only stop the writes */
+function requireSuccessor(node: FailoverNode, context: CommandContext, target: NodeId | null): void {
+  const state = context.state();
+  const why = whySuccessorWouldWait({ now: context.clock.now(), state, gossip: node.gossip }, context.voters(), target);
+  if (why === null) return;
+  const option = target === null ? "" : ` --candidate ${nodeName(state, target)}`;
+  throw new CommandError(
+    "not-ready",
+    `the primary was not stopped, because ${why}`,
+    `Start the other nodes first, or run "pg_replica switchover${option}", which shuts the primary down cleanly. To go on at the risk of losing commits, run "pg_replica failover${option} --allow-data-loss".`,
+  );
 }
 
 /** Begins an election. A primary that is still running is fenced, and stopped without a checkpoint. */

@@ -9,6 +9,7 @@
 
 import { describeError } from "../../control/errors.js";
 import { heardWithin } from "../../control/failover/presence.js";
+import { whySuccessorWouldWait } from "../../control/failover/succession.js";
 import { whyNoCandidate } from "../../control/failover/switchover.js";
 import { isReleased } from "../../control/state/queries.js";
 import type { Token } from "../../control/values/token.js";
@@ -24,7 +25,9 @@ import { waitUntil } from "../runtime/clock.js";
 export const switchoverLimitMs: Millis = 6000;
 const pollMs = 100;
 
-type DeadlineContext = Pick<NodeContext, "clock" | "state" | "gossip" | "submit" | "log">;
+type DeadlineContext = Pick<NodeContext, "clock" | "state" | "gossip" | "submit" | "log"> & {
+  readonly voters: () => readonly NodeId[];
+};
 
 export interface LimitedSwitchover {
   readonly from: Token;
@@ -47,7 +50,8 @@ export async function failOverIfSlow(context: DeadlineContext, switchover: Limit
   const hasFailed = await waitUntil(clock, isOver, sinceMs + switchoverLimitMs - clock.now(), pollMs);
   if (hasHandedOver() || cancellation()?.fact?.kind === "canceledByOperator") return;
   // Do not stop the primary if no node could replace it. The primary then cancels the switchover itself, and says why.
-  if (whyNoCandidate({ now: clock.now(), state: state(), gossip, lsn: "0/0" }, target) !== null) return;
+  const input = { now: clock.now(), state: state(), gossip, lsn: "0/0" };
+  if ((whyNoCandidate(input, target) ?? whySuccessorWouldWait(input, context.voters(), target)) !== null) return;
   const cause = hasFailed ? "has failed" : `has not finished within ${switchoverLimitMs / 1000} s`;
   const text = `An operator asked for a failover, and the switchover ${cause}. Replacing the primary without a clean shutdown.`;
   const begin = { type: "begin", from, reason: "operator", target, waitLsn: null, allowDataLoss: false, text } as const;

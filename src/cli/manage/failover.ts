@@ -7,6 +7,7 @@ import {
   switchoverTimeline,
 } from "../../control/api/switchover-timeline.js";
 import type { ForeignSlot } from "../../control/peers/gossip.js";
+import { lsnDifference } from "../../control/values/lsn.js";
 import { isUnable } from "../../control/values/unable.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import {
@@ -24,7 +25,7 @@ import { type AgentClient, memberNamed, readInformedView, readLaterView, readVie
 import { dryRun } from "../client/preflight.js";
 import { propose } from "../client/propose.js";
 import { CliError, exitCodes } from "../errors.js";
-import { printable } from "../output/formats.js";
+import { formatBytes, printable } from "../output/formats.js";
 import { electionProgress, switchoverProgress } from "../output/switchover-progress.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { moveStandbyLeader } from "../standby/role.js";
@@ -50,6 +51,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   const what = `${options.kind} from ${before.primary ?? "no primary"} to ${options.candidate ?? "the most advanced standby"}${options.allowDataLoss ? ", accepting the loss of data" : ""}`;
   warnOfSlots(before, options.candidate, terminal);
   warnOfArchiving(before, options.candidate, terminal);
+  if (!planned) warnOfLongReplay(before, options.candidate, terminal);
   if (planned) warnOfSlowPrimary(before, terminal);
   if (planned) await warnOfUnloggedData(agent, terminal);
   const place = ` (in cluster ${before.clusterId ?? "?"})`;
@@ -80,6 +82,19 @@ function warnOfSlowPrimary(view: NodeView, terminal: Terminal): void {
   if (healthyPrimary(view)?.facts?.isSlow !== true) return;
   terminal.note(
     `${view.primary} is slow, and a switchover adds a checkpoint that PostgreSQL cannot interrupt; "pg_replica failover" needs none`,
+  );
+}
+
+/** Replay of this much WAL takes a second or more. */
+const longReplayBytes = 64 * 1024 * 1024;
+
+/** A switchover lets the candidate catch up first, whereas a failover stops the writes before that. */
+function warnOfLongReplay({ members }: NodeView, candidate: string | null, terminal: Terminal): void {
+  const { lsn, receiveLsn, facts } = members.find(({ name }) => name === candidate) ?? {};
+  const bytes = lsn && receiveLsn ? lsnDifference(receiveLsn, lsn) : 0;
+  if (bytes <= (facts?.isSlow || facts?.isHung ? 0 : longReplayBytes)) return;
+  terminal.note(
+    `warning: ${candidate} must replay ${formatBytes(bytes)} of WAL before it accepts writes, which may take long; another candidate may be ready sooner`,
   );
 }
 

@@ -197,7 +197,8 @@ function hasWorkingMajority(input: LeaderInput): boolean {
  * - Every standby must acknowledge (`needsAll`).
  * - The guarantee is not in force. A node that was promoted with data loss must not wait for a hung server.
  * - The standby is silent.
- * - It is still replaying the previous primary's WAL, which can take minutes.
+ * - It is still replaying the previous primary's WAL, which can take minutes. Beside such a standby, so does a server that
+ *   is not up as a standby, such as a former primary that is stopping or recovering.
  * - It has been late for several leases, and the cluster has a majority without the late standbys.
  */
 function liveStandbysOf(input: LeaderInput, standbys: readonly NodeId[], needsAll: boolean): readonly NodeId[] {
@@ -205,10 +206,13 @@ function liveStandbysOf(input: LeaderInput, standbys: readonly NodeId[], needsAl
   // Allow less time if the primary has not opened, because it would be replaced before `longStall` is over.
   const leases = input.state.phase.kind === "steady" ? longStall : 2;
   const isDispensable = (id: NodeId) => isLate(input, id, leases) && hasStreamingMajority(input, standbys);
-  const hasFailed = (id: NodeId) => isStrict || isSilent(input, id) || isStillReplaying(input, id) || isDispensable(id);
+  const isAnyReplaying = standbys.some((id) => isStillReplaying(input, id));
+  const isRestarting = (id: NodeId) => isAnyReplaying && input.gossip.get(id)?.gossip.role !== "standby";
+  const hasFailed = (id: NodeId) =>
+    isStrict || isSilent(input, id) || isStillReplaying(input, id) || isRestarting(id) || isDispensable(id);
   // Halve the time while a standby is still replaying. Clients have already waited through the election, in which that
   // standby was late too.
-  const lateLeases = standbys.some((id) => isStillReplaying(input, id)) ? 0.5 : 1;
+  const lateLeases = isAnyReplaying ? 0.5 : 1;
   return standbys.filter((id) => !(isLate(input, id, lateLeases) && hasFailed(id)));
 }
 

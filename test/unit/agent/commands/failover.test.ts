@@ -105,3 +105,23 @@ test("a primary that is known to be slow gets no checkpoint to write", async () 
   await failover();
   assert.deepEqual(types(), ["begin"]);
 });
+
+test("a working primary is not stopped if its successor would have to wait for its return", async () => {
+  const { failover, types } = agent(quorumCluster(), {}, [3]);
+  const hint = /"pg_replica switchover --candidate c".*"pg_replica failover --candidate c --allow-data-loss"/;
+  await assert.rejects(failover(), {
+    message: /^the primary was not stopped, because c could not .* b cannot take part$/,
+    hint,
+  });
+  assert.deepEqual(types(), []);
+  await failover({ allow_data_loss: true });
+  assert.deepEqual(types(), ["begin"]);
+});
+
+test("a switchover does not become a failover if the other standby has failed meanwhile", async () => {
+  const { clock, heard, failover, types } = agent(quorumCluster());
+  await failover();
+  heard.delete(2);
+  await clock.advance(20_000);
+  assert.deepEqual(types(), ["handover"]);
+});

@@ -662,3 +662,20 @@ test("a fresh clone whose data carry a newer marker than the log it has applied 
   );
   assert.equal(decideNode(nodeInput(cluster.state, { server: clone })).type, "follow");
 });
+
+test("a former primary whose disk has lost the end of its WAL is re-cloned", () => {
+  const cluster = steadyCluster();
+  const { first } = cluster;
+  cluster.failover(2, first, 3, "0/300");
+  const backAt = (replayLsn: string, more: Partial<NodeInput> = {}, selfId = 1) => {
+    const server = { markerToken: first, timeline: 2, replayLsn, replayDone: true };
+    const own = selfId === 1 ? { promotedUnder: first } : { pointedAt: first };
+    return decideNode(nodeInput(cluster.state, { selfId, ...own, ...more, server }));
+  };
+  is(backAt("0/300"), "follow");
+  assert.equal(rejoins(backAt("0/2F8")), "rebuild");
+  is(backAt("0/2F8", {}, 3), "follow");
+  const reached = { token: first, timeline: 2, lsn: "0/400" };
+  assert.equal(rejoins(backAt("0/400", { reached })), "rewind");
+  assert.equal(rejoins(backAt("0/380", { reached })), "rebuild");
+});

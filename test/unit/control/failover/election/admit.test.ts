@@ -4,6 +4,8 @@ import { admit } from "../../../../../src/control/failover/election/admit.js";
 import { candidatesAmong, comparePoints, type Point } from "../../../../../src/control/failover/election/evidence.js";
 import { hasEveryCommit } from "../../../../../src/control/failover/election/suffice.js";
 import { dataVoters } from "../../../../../src/control/failover/presence.js";
+import type { Gossip } from "../../../../../src/control/peers/gossip.js";
+import type { HeardGossip } from "../../../../../src/control/peers/heard.js";
 import type { Position, Report } from "../../../../../src/control/state/promotion.js";
 import type { Token } from "../../../../../src/control/values/token.js";
 import {
@@ -15,7 +17,7 @@ import {
   settleSet,
   steadyCluster,
 } from "../../fixtures.js";
-import { type Change, grantTo, heard, release, reports } from "../../leader-fixtures.js";
+import { type Change, elect, grantTo, heard, now, release, reports } from "../../leader-fixtures.js";
 
 const at = (token: Token | null, lsn: string) => position({ token, lsn }) as Position;
 
@@ -104,4 +106,38 @@ test("F9: a position that an older standby only gossips does not count", () => {
   assert.equal(lsnOfB(), undefined);
   release(cluster);
   assert.equal(lsnOfB(), undefined);
+});
+
+/** Quorum mode. The primary a has recovered to 0/200, c has as much, and b has not answered for `waitedMs`. */
+function afterRecovery(waitedMs: number, gossipOf: (token: Token) => HeardGossip = () => new Map()): string {
+  const cluster = quorumCluster();
+  cluster.begin();
+  const given = { 1: at(cluster.first, "0/200"), 3: at(cluster.first, "0/200") };
+  return elect(cluster, given, { phaseSinceMs: now - waitedMs, gossip: gossipOf(cluster.first) });
+}
+
+// Checks invariant quorum-keeps-commits.
+test("a recovered primary counts only when the standby that could contradict it has been missed for 10 s", () => {
+  assert.match(afterRecovery(10_000), /need 1 more of a \(it counts once the other nodes have answered.*\), b$/);
+  assert.equal(afterRecovery(10_001), "promote 1");
+  assert.match(
+    afterRecovery(0, (token) => heard({ 2: { token } }, 10_000)),
+    /need 1 more of a/,
+  );
+  assert.equal(
+    afterRecovery(0, (token) => heard({ 2: { token } }, 10_001)),
+    "promote 1",
+  );
+});
+
+test("a recovered primary never counts if a standby has received more, or if it has gossiped a later flushed commit", () => {
+  const hasLostWal = /need 1 more of a \(its disk has lost WAL/;
+  assert.match(
+    afterRecovery(60_000, (token) => heard({ 2: { token, receiveLsn: "0/208" } })),
+    hasLostWal,
+  );
+  const committed = (more: Partial<Gossip>) => (token: Token) =>
+    heard({ 1: { role: "primary", token, commitLsn: "0/208", ...more } });
+  assert.match(afterRecovery(60_000, committed({ isCommitFlushed: true })), hasLostWal);
+  assert.equal(afterRecovery(60_000, committed({})), "promote 1");
 });

@@ -25,6 +25,7 @@ import {
   steadyCluster,
   tags,
 } from "../../fixtures.js";
+import { responding } from "../../leader-fixtures.js";
 
 const now = 100_000;
 
@@ -483,4 +484,21 @@ test("the set does not change while the primary is unresponsive, because it coul
   const primary = (unresponsive: boolean) => new Map([[1, { receivedAtMs: now, gossip: gossip(1, { unresponsive }) }]]);
   assert.deepEqual(wants(cluster, { unsyncedSinceMs: late(2), gossip: primary(false) }), [[1], 0]);
   assert.equal(wants(cluster, { unsyncedSinceMs: late(2), gossip: primary(true) }), null);
+});
+
+test("beside a standby that is still replaying, a new primary does not wait for a former primary that is not up", () => {
+  const cluster = quorumCluster();
+  const election = cluster.begin();
+  cluster.promote(3, cluster.first);
+  cluster.grant();
+  cluster.apply({ type: "marked", token: election, timeline: 3, forkLsn: "0/200" });
+  const walBound = { election, token: cluster.first, timeline: 2, lsn: "0/200" };
+  const wantsBeside = (a: Partial<Gossip>, b: Partial<Gossip>) => {
+    const reported = [gossip(1, a), gossip(2, { token: cluster.first, state: "in recovery", ...b })];
+    const all = new Map(reported.map((one) => [one.id, hear(one, one.id, new Map(), now)]));
+    return wants(cluster, { selfId: 3, gossip: all, unsyncedSinceMs: late(1, 2), raft: responding(1, 2) });
+  };
+  const stopping = { role: "stopped", state: "stopping" } as const;
+  assert.equal(wantsBeside(stopping, {}), null);
+  assert.deepEqual(wantsBeside(stopping, { walBound }), [[3], 0]);
 });
