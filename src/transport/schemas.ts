@@ -49,6 +49,7 @@ const report: Schema<Report> = v.variant("kind", [
     followedSinceStart: v.boolean(),
     lastPrimaryLsn: v.nullable(lsn),
     wasHolder: v.boolean(),
+    isUnverified: v.exactOptional(v.literal(true)),
     damagedUpTo: v.exactOptional(lsn),
     pledgeMs: v.exactOptional(integer),
   }),
@@ -132,7 +133,9 @@ const coreGossip = v.object({
   crashWaitMs: v.exactOptional(integer),
   lastCommit: v.exactOptional(v.object({ token, lsn, heardOf: v.exactOptional(integer) })),
   unflushedUnder: v.exactOptional(token),
-  walBound: v.exactOptional(v.object({ election: token, token, timeline: integer, lsn })),
+  walBound: v.exactOptional(
+    v.object({ election: token, token, timeline: integer, lsn, isUnverified: v.exactOptional(v.literal(true)) }),
+  ),
   standbyOffer: v.exactOptional(v.object({ election: token, offer: walOffer })),
   walOffer: v.exactOptional(walOffer),
   handedLsn: v.exactOptional(lsn),

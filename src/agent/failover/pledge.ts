@@ -117,6 +117,7 @@ export class Pledger {
       followedSinceStart: followable !== null && serverMonitor.hasStreamedFrom(followable, startedAt),
       lastPrimaryLsn: result.lastPrimaryLsn ?? serverMonitor.lastPrimaryLsn,
       wasHolder: from !== null && tokensEqual(record.promotedUnder, from) && tokensEqual(result.markerToken, from),
+      ...(!serverMonitor.hasCaughtUp(startedAt) && { isUnverified: true as const }),
       ...(result.damagedUpTo && { damagedUpTo: result.damagedUpTo }),
       pledgeMs: result.pledgeMs,
     };

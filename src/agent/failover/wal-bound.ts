@@ -33,7 +33,7 @@ export interface WalBoundReporterOptions extends NodeContext {
   readonly record: Pick<NodeRecord, "pointedAt" | "promotedUnder" | "rejoinUnder">;
   readonly volumes: Pick<VolumeMonitor, "whyNotPromotable">;
   readonly serverStatus: ServerStatus;
-  readonly serverMonitor: Pick<ServerMonitor, "poll">;
+  readonly serverMonitor: Pick<ServerMonitor, "poll" | "hasCaughtUp">;
   readonly pledger: Pick<Pledger, "positionFor">;
 }
 
@@ -149,7 +149,7 @@ export class WalBoundReporter {
   });
 
   async #findBound(election: Token, seen: ServerObservation): Promise<Found | null> {
-    const { state, record, volumes, serverStatus, server, postmaster } = this.#options;
+    const { state, record, volumes, serverStatus, serverMonitor, server, postmaster } = this.#options;
     const { pointedAt, promotedUnder } = record;
     if (!hasStoppedReceiving(seen) || pointedAt === null) return null;
     const marker = serverStatus.lastMarker ?? null;
@@ -173,7 +173,8 @@ export class WalBoundReporter {
       const end = damagedUpTo === null ? { token, lsn: endLsn } : { token: pointedAt, lsn: damagedUpTo };
       // Offer the WAL only if the marker proves whose it is, because two promotions can have the same timeline number.
       const offer = tokensEqual(marker, token) ? ({ token, timeline, endLsn, canStream: true } as const) : null;
-      return { bound: { election, timeline, ...end }, offer };
+      const doubt = serverMonitor.hasCaughtUp(seen.postmasterStartTime) ? {} : ({ isUnverified: true } as const);
+      return { bound: { election, timeline, ...end, ...doubt }, offer };
     }
     return null;
   }

@@ -48,6 +48,8 @@ export class ServerMonitor {
   #followsQuietly = false;
   #lastPrimaryLsn: Lsn | null = null;
   #streamedFrom: { readonly token: Token; readonly startedAt: string | null } | null = null;
+  /** Where the primary's WAL ended when the server that was started at `startedAt` first streamed it. */
+  #catchUp: { readonly startedAt: string | null; readonly endLsn: Lsn; isDone: boolean } | null = null;
 
   constructor(options: ServerMonitorOptions) {
     this.#options = options;
@@ -129,6 +131,14 @@ export class ServerMonitor {
     return from !== null && tokensEqual(from.token, token) && from.startedAt === startedAt;
   }
 
+  /**
+   * Whether a server that was started at `startedAt` has caught up with a primary since. It then has all that it confirmed
+   * before its start, even if its disk had lost some of that.
+   */
+  hasCaughtUp(startedAt: string | null): boolean {
+    return this.#catchUp?.isDone === true && this.#catchUp.startedAt === startedAt;
+  }
+
   /** Marks the start of a new poll interval. */
   startInterval(): void {
     this.#isSeen = false;
@@ -202,7 +212,14 @@ export class ServerMonitor {
   #noteReceiver(seen: ServerObservation): void {
     if (seen.receiver?.latestEndLsn) this.#lastPrimaryLsn = seen.receiver.latestEndLsn;
     const token = this.#record.pointedAt;
-    if (isStreaming(seen) && token !== null) this.#streamedFrom = { token, startedAt: seen.postmasterStartTime };
+    if (!isStreaming(seen) || token === null) return;
+    const { postmasterStartTime: startedAt, receiveLsn } = seen;
+    this.#streamedFrom = { token, startedAt };
+    // Wait for the marker, because a primary announces only the end of the timeline that it is sending.
+    const endLsn = tokensEqual(seen.markerToken, token) ? seen.receiver?.latestEndLsn : null;
+    if (!endLsn || receiveLsn === null) return;
+    if (this.#catchUp?.startedAt !== startedAt) this.#catchUp = { startedAt, endLsn, isDone: false };
+    this.#catchUp.isDone ||= compareLsn(receiveLsn, this.#catchUp.endLsn) >= 0;
   }
 
   /** The marker that this server's data must carry on `timeline`; undefined if the Raft log does not tell. */

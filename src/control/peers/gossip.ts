@@ -53,6 +53,8 @@ export interface WalBound {
   readonly token: Token;
   readonly timeline: number;
   readonly lsn: Lsn;
+  /** As in a report. */
+  readonly isUnverified?: true;
 }
 
 /** WAL that an agent hands to standbys. */

@@ -86,6 +86,8 @@ export type Report =
       readonly lastPrimaryLsn: Lsn | null;
       /** This node was the primary under the replaced token. Only a leader of 0.9.0 reads this. */
       readonly wasHolder: boolean;
+      /** The server has not caught up with a primary since its start, and so has only its files to go by. Absent before 0.10.0. */
+      readonly isUnverified?: true;
       /** This node may have confirmed WAL up to here, but it is damaged after `lsn`. Absent before 0.5.0. */
       readonly damagedUpTo?: Lsn;
       /** How long the pledge took. It writes to the disks that a promotion needs. Absent before 0.9.0. */

@@ -21,7 +21,7 @@ import { holderWaitMs } from "../lease.js";
 import { endsBeforeSuccessor } from "../lineage/lineage.js";
 import { electors, hasPrimaryExited, heardWithin } from "../presence.js";
 import { lastCommitOf, walOfferOf } from "../wal-handover.js";
-import type { Admitted, Candidate, Ceiling, Point } from "./evidence.js";
+import { type Admitted, type Candidate, type Ceiling, comparePoints, highest, type Point } from "./evidence.js";
 
 /** Where a node says that its WAL ends. */
 interface Claim extends Point {
@@ -29,6 +29,8 @@ interface Claim extends Point {
   readonly timeline: number;
   /** Null for a bound or an offer. */
   readonly report: Position | null;
+  /** True if the node's server has restarted, and has only its files to go by. */
+  readonly isUnverified?: boolean;
 }
 
 /** What becomes of a claim. A claim without a ceiling does not count towards the election. */
@@ -84,7 +86,8 @@ function claimOf({ state, reports, gossip }: LeaderInput, node: NodeId): Claim |
   const bound = gossip.get(node)?.walBound;
   const stated = report ?? (bound !== undefined && tokensEqual(bound.election, state.current) ? bound : null);
   if (stated === null || predatesGeneration(state, stated.token)) return null;
-  return { node, token: stated.token, timeline: stated.timeline, lsn: stated.lsn, report };
+  const { token, timeline, lsn } = stated;
+  return { node, token, timeline, lsn, report, isUnverified: stated.isUnverified === true };
 }
 
 function withoutClaim({ reports }: LeaderInput, node: NodeId): Verdict {
@@ -109,26 +112,55 @@ function isExcused(input: LeaderInput, node: NodeId): boolean {
 /** Enforces invariant quorum-keeps-commits. */
 function judge(input: LeaderInput, claims: readonly Claim[], claim: Claim): Verdict {
   const { state } = input;
-  const { node, report } = claim;
+  const { report } = claim;
   // A bound comes from a standby's files or, from a holder that has not opened, from its agent's memory.
   const isOwnWal = report !== null && hasWritten(state, claim);
   if (isBehindItself(input, claim) || (isOwnWal && isBehindReaders(input, claims, claim))) {
     return { ceiling: null, remark: "its disk has lost WAL or was restored to an earlier state", hasLostWal: true };
   }
+  const verdict = atFaceValue(state, claim);
+  if (state.durability.inForce === null || !(isOwnWal || claim.isUnverified)) return verdict;
+  // The node's word rests on its disk alone, so it must not outweigh a node that has more, or may yet say so.
+  if (mayBeContradicted(input, claims)) {
+    return { ceiling: null, remark: "it was restarted, and counts once the other nodes have answered or are given up" };
+  }
+  const rival = highest(claims.flatMap((other) => asRival(state, other) ?? []));
+  const isOutweighed = rival !== undefined && comparePoints(rival, verdict.ceiling) > 0;
+  return isOutweighed
+    ? { ceiling: rival, remark: `it was restarted, and another node has WAL up to ${rival.lsn}` }
+    : verdict;
+}
+
+function atFaceValue(state: ControlState, claim: Claim): Verdict & { readonly ceiling: Point } {
+  const { report } = claim;
   if (report === null)
     return { ceiling: claim, remark: `it has yet to replay or hand over its WAL up to ${claim.lsn}` };
-  if (isOwnWal && state.durability.inForce !== null && mayBeContradicted(input, claims)) {
-    return { ceiling: null, remark: "it counts once the other nodes have answered or are given up" };
+  if (report.damagedUpTo === undefined) {
+    return { ceiling: isForeign(state, claim) ? { token: null, lsn: "0/0" } : claim, remark: null };
   }
-  if (report.damagedUpTo !== undefined) {
-    // The damaged WAL may contain a newer marker than the reported one, so assume the newest that the node could have followed.
-    const token = newerToken(report.token, state.current && lastFollowable(state, state.current));
-    const remark = `its WAL is damaged from ${report.lsn} to ${report.damagedUpTo}`;
-    return { ceiling: { token, lsn: report.damagedUpTo }, remark };
-  }
-  // In a former standby cluster, an abandoned history of the upstream holds none of this cluster's commits, however long it is.
-  const isForeign = !isOwnWal && state.origin !== undefined && !continuesOrigin(state, state.origin, node, report);
-  return { ceiling: isForeign ? { token: null, lsn: "0/0" } : claim, remark: null };
+  // The damaged WAL may contain a newer marker than the reported one, so assume the newest that the node could have followed.
+  const token = newerToken(report.token, state.current && lastFollowable(state, state.current));
+  const remark = `its WAL is damaged from ${report.lsn} to ${report.damagedUpTo}`;
+  return { ceiling: { token, lsn: report.damagedUpTo }, remark };
+}
+
+/** In a former standby cluster, an abandoned history of the upstream holds none of this cluster's commits, however long it is. */
+function isForeign(state: ControlState, claim: Claim): boolean {
+  return (
+    state.origin !== undefined && !continuesOrigin(state, state.origin, claim.node, claim) && !hasWritten(state, claim)
+  );
+}
+
+/**
+ * The part of a claim that can outweigh a restarted node's. That excludes what a failed promotion has written, because no other
+ * node could fetch it, and its node would be chosen for ever.
+ */
+function asRival(state: ControlState, claim: Claim): Point | null {
+  if (!state.durability.members.includes(claim.node) || isForeign(state, claim)) return null;
+  const promotion = promotionOf(state, claim.token);
+  if (promotion === undefined || promotion.forkLsn === null) return claim;
+  if (promotion.timeline !== claim.timeline) return null;
+  return promotion.hasOpened === true ? claim : { token: promotion.parent, lsn: promotion.forkLsn };
 }
 
 /** Whether the node was the primary that wrote the end of this WAL. It has then been restarted, and has only its files to go by. */
@@ -169,8 +201,8 @@ function isBehindReaders({ state, gossip }: LeaderInput, claims: readonly Claim[
 }
 
 /**
- * Whether a member of the set that has not answered may still do so. It could show that a former primary's disk has lost WAL.
- * The wait is limited, because a cluster must also survive a restart of its primary while a standby is down.
+ * Whether a member of the set that has not answered may still do so. It could show that another node's disk has lost WAL.
+ * The wait is limited, because a cluster must also survive the restart of one node while another is down.
  */
 function mayBeContradicted(input: LeaderInput, claims: readonly Claim[]): boolean {
   const { state, reports, gossip, now, phaseSinceMs } = input;

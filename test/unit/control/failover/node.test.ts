@@ -679,3 +679,15 @@ test("a former primary whose disk has lost the end of its WAL is re-cloned", () 
   assert.equal(rejoins(backAt("0/400", { reached })), "rewind");
   assert.equal(rejoins(backAt("0/380", { reached })), "rebuild");
 });
+
+test("under the quorum guarantee, a chosen node that has restarted since its report gives up its promotion", () => {
+  const chosen = (cluster: Cluster & { first: Token }, hasRestartedSinceReport: boolean) => {
+    cluster.begin();
+    cluster.promote(2, cluster.first);
+    cluster.grant();
+    return decideNode(nodeInput(cluster.state, { hasRestartedSinceReport }));
+  };
+  is(chosen(quorumCluster(), true), "release");
+  is(chosen(quorumCluster(), false), "promote");
+  is(chosen(steadyCluster(), true), "promote");
+});

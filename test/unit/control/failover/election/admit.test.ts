@@ -118,7 +118,10 @@ function afterRecovery(waitedMs: number, gossipOf: (token: Token) => HeardGossip
 
 // Checks invariant quorum-keeps-commits.
 test("a recovered primary counts only when the standby that could contradict it has been missed for 10 s", () => {
-  assert.match(afterRecovery(10_000), /need 1 more of a \(it counts once the other nodes have answered.*\), b$/);
+  assert.match(
+    afterRecovery(10_000),
+    /need 1 more of a \(it was restarted, and counts once the other nodes have answered.*\), b$/,
+  );
   assert.equal(afterRecovery(10_001), "promote 1");
   assert.match(
     afterRecovery(0, (token) => heard({ 2: { token } }, 10_000)),
@@ -140,4 +143,17 @@ test("a recovered primary never counts if a standby has received more, or if it 
     heard({ 1: { role: "primary", token, commitLsn: "0/208", ...more } });
   assert.match(afterRecovery(60_000, committed({ isCommitFlushed: true })), hasLostWal);
   assert.equal(afterRecovery(60_000, committed({})), "promote 1");
+});
+
+test("a restarted standby counts only when the primary has answered or is given up, and never against a higher position", () => {
+  const cluster = quorumCluster();
+  cluster.begin({ reason: "operator" });
+  const { first: token } = cluster;
+  const standbys = (more = {}) => ({ 2: position({ token, ...more }), 3: position({ token }) });
+  const restarted = standbys({ isUnverified: true });
+  assert.equal(elect(cluster, standbys()), "promote 2");
+  assert.match(elect(cluster, restarted), /need 1 more of a, b \(it was restarted, and counts once/);
+  assert.equal(elect(cluster, restarted, { phaseSinceMs: 0 }), "promote 2");
+  assert.equal(elect(cluster, { 1: at(token, "0/300"), ...standbys() }), "promote 2");
+  assert.equal(elect(cluster, { 1: at(token, "0/300"), ...restarted }), "promote 1");
 });
