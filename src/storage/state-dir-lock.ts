@@ -107,6 +107,8 @@ async function lockName(dir: string): Promise<string> {
 function bind(name: string, path: string, onConnection: (socket: Socket) => void): Promise<Server | null> {
   return new Promise((resolve, reject) => {
     const server = createServer(onConnection);
+    // Any local user can connect to an abstract socket, and each connection takes one of the agent's files.
+    server.maxConnections = 64;
     server.once("error", (error) => {
       if (errorCode(error) === "EADDRINUSE") resolve(null);
       else reject(ioError(path, "locking", error));
