@@ -5,7 +5,7 @@ import { checkCrashWait } from "../control/failover/crash-wait.js";
 import { checkLagLimit, lagLimits } from "../control/failover/lag.js";
 import { maxRoundTripMs } from "../control/failover/lease.js";
 import type { ControlState } from "../control/state/control-state.js";
-import { isElectable, isReleased, memberById } from "../control/state/queries.js";
+import { isElectable, isMarked, isReleased, memberById } from "../control/state/queries.js";
 import { type Finding, findingOf, warning } from "../control/values/findings.js";
 import { checkAgentBlocks, checkLapses, checkLeaseWait } from "../control/values/lapses.js";
 import type { NodeId } from "../raft/types.js";
@@ -62,7 +62,10 @@ export function readinessInputs(
     loop: Pick<LoopLag, "worstBlockMs">;
   },
   roundTripMs: RoundTrip,
-): Pick<ReadinessOptions, "observed" | "areFactsStale" | "peers" | "upstream" | "transition" | "serverStopped"> {
+): Pick<
+  ReadinessOptions,
+  "observed" | "areFactsStale" | "peers" | "upstream" | "transition" | "awaitsStandbys" | "serverStopped"
+> {
   const { archivePermit, stalls, applier, drift, database, lastingHang, smartStop, successors } = optional;
   const { updates, retention, reachability, storageWatch } = optional;
   const ofServer = [archivePermit, stalls, applier, drift, database, lastingHang];
@@ -109,6 +112,7 @@ export function readinessInputs(
       const { state } = driver;
       return state.phase.kind !== "steady" || state.handover !== null || isReleased(state);
     },
+    awaitsStandbys: () => driver.state.phase.kind === "granted" && isMarked(driver.state),
     serverStopped: () => serverStatus.leaving || serverStatus.serverGone,
   };
 }

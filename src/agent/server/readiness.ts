@@ -30,6 +30,8 @@ export interface ReadinessOptions {
   readonly upstream?: () => UpstreamCheck | null;
   /** True during a failover or switchover. */
   readonly transition: () => boolean;
+  /** True while a promoted node has written its marker, and waits for standbys in order to open. */
+  readonly awaitsStandbys: () => boolean;
   /** True once the local server is stopping; a rejoin may be rewriting its files. */
   readonly serverStopped: () => boolean;
   readonly now: () => Millis;
@@ -141,6 +143,9 @@ export class ReadinessMonitor {
     const nowMs = this.#options.now();
     for (const [giveUp, deadlineMs] of this.#waiting) if (nowMs >= deadlineMs) giveUp();
     this.#publish();
+    // Make the first check in the midst of a failover if that waits for standbys, whose re-clone needs every node's facts.
+    const { awaitsStandbys, serverStopped } = this.#options;
+    if (!this.#local.hasRun && !this.#local.isRunning && awaitsStandbys() && !serverStopped()) void this.#local.run();
     if (this.#busy() !== null) this.#busyAtMs = nowMs;
     if (nowMs - this.#busyAtMs < settleMs) return;
     const idleGroups = [[this.#local, this.#cloning], this.#loginTasks(), this.#upstream].filter(

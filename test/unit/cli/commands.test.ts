@@ -141,6 +141,27 @@ test("a dry run changes nothing", async () => {
   assert.match(terminal.lines.join("\n"), /would do: switchover from a to b .*\nwould do: pause automatic failover/);
 });
 
+test("failover warns before it asks if the candidate has a long replay ahead", async () => {
+  const warningsOf = async (change: Parameters<typeof fakeMember>[2]) => {
+    const candidate = fakeMember(2, "b", { role: "standby", state: "streaming", lsn: "0/0", ...change });
+    agent = await startFakeAgent(() => primaryView({ members: [fakeMember(1, "a", { role: "primary" }), candidate] }));
+    const terminal = fakeTerminal();
+    await runFailover(
+      await findAgent({ socket: agent.path }),
+      { ...options, kind: "failover", dryRun: true },
+      terminal,
+    );
+    await agent.stop();
+    return terminal.lines.filter((line) => line.includes("must replay"));
+  };
+  assert.match(
+    String(await warningsOf({ receiveLsn: "0/8000000" })),
+    /b must replay 128 MB of WAL before it accepts writes/,
+  );
+  assert.equal((await warningsOf({ receiveLsn: "0/8000", facts: { isSlow: true } })).length, 1);
+  assert.deepEqual(await warningsOf({ receiveLsn: "0/8000" }), []);
+});
+
 test("a change needs --yes without a terminal, and a confirmation on one", async () => {
   const fake = await switchingAgent();
   const client = await findAgent({ socket: fake.path });

@@ -6,6 +6,7 @@ import type { Report } from "../../../../src/control/state/promotion.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { formatToken } from "../../../../src/control/values/token.js";
 import { rejectingState } from "../../../../src/postgres/errors.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
 import { unreachable } from "../../../../src/postgres/observe/observe.js";
 import type { PledgeOptions } from "../../../../src/postgres/replication/pledge.js";
 import type { NodeState } from "../../../../src/storage/types.js";
@@ -68,7 +69,10 @@ class Standby extends ScriptedNode {
   }
 
   reportOf(change: Parameters<typeof position>[0] = {}): [Token, Report] {
-    return [this.token, position({ token: this.from, followedSinceStart: false, pledgeMs: 0, ...change })];
+    return [
+      this.token,
+      position({ token: this.from, followedSinceStart: false, isUnverified: true, pledgeMs: 0, ...change }),
+    ];
   }
 }
 
@@ -223,4 +227,23 @@ test("a standby with damaged WAL reports how far it had received", async () => {
   await node.answer();
   const [, report] = node.reports.at(-1) ?? [];
   assert.deepEqual(report?.kind === "position" && [report.lsn, report.damagedUpTo], ["0/200", "0/900"]);
+});
+
+test("a report is unverified until the server has received what its primary had when it connected", async () => {
+  const isUnverifiedAfter = async (...changes: ReadonlyArray<Partial<ServerObservation>>) => {
+    const node = new Standby();
+    for (const change of changes) await node.observe(change);
+    await node.answer();
+    const [, report] = node.reports[0] ?? [];
+    return report?.kind === "position" && report.isUnverified === true;
+  };
+  const streaming = (receiveLsn: string, latestEndLsn: string) => ({
+    receiveLsn,
+    receiver: { status: "streaming", latestEndLsn },
+  });
+  const [behind, past] = [streaming("0/200", "0/300"), streaming("0/300", "0/900")];
+  assert.equal(await isUnverifiedAfter(behind), true);
+  assert.equal(await isUnverifiedAfter(behind, past), false);
+  assert.equal(await isUnverifiedAfter(behind, past, { receiver: null, postmasterStartTime: "later" }), true);
+  assert.equal(await isUnverifiedAfter({ ...streaming("0/300", "0/300"), markerToken: null }), true);
 });

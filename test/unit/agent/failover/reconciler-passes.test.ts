@@ -306,6 +306,9 @@ test("a node whose rejoin was overtaken by another failover is re-cloned", async
   const saved = { pointedAt: formatToken(second), rejoin: formatToken(second) };
   const node = new SteppedNode(cluster, 2, saved, { markerToken: cluster.first, timeline: 2 });
   await node.pass();
+  assert.equal(node.intents.length, 0, "it has no facts about the other nodes yet");
+  node.hearChecks();
+  await node.pass();
   assert.deepEqual([node.intents[0]?.method, node.intents[0]?.source.node], ["rebuild", "c"]);
 });
 

@@ -8,10 +8,11 @@ import { newMember, steadyCluster, tags } from "../../control/fixtures.js";
 
 const typo = restartBlocker("configuration", "work_men", "a typo", "Fix it.");
 
-async function start() {
+function create() {
   const world = {
     nowMs: 0,
     transition: false,
+    awaitsStandbys: false,
     isFailing: false,
     hbaRevision: 1,
     local: async (): Promise<Finding[]> => [],
@@ -35,6 +36,7 @@ async function start() {
     areFactsStale: () => world.isFailing,
     peers: () => [{ member: { id: 2, ...newMember("b") }, hbaRevision: world.hbaRevision }],
     transition: () => world.transition,
+    awaitsStandbys: () => world.awaitsStandbys,
     serverStopped: () => false,
     now: () => world.nowMs,
     log: { info: () => {}, warning: (text) => warnings.push(text) },
@@ -48,10 +50,23 @@ async function start() {
     }
     return calls.splice(0);
   };
-  assert.deepEqual(await advance(6), ["reparse", "login"]);
-  assert.deepEqual(await advance(30), ["copy", "files"]);
   return { world, monitor, advance, warnings };
 }
+
+async function start() {
+  const created = create();
+  assert.deepEqual(await created.advance(6), ["reparse", "login"]);
+  assert.deepEqual(await created.advance(30), ["copy", "files"]);
+  return created;
+}
+
+test("an agent that starts during a failover makes its first check once the new primary waits for standbys", async () => {
+  const { world, monitor, advance } = create();
+  world.transition = true;
+  assert.deepEqual([await advance(10), monitor.current.facts], [[], undefined]);
+  world.awaitsStandbys = true;
+  assert.deepEqual([await advance(10), monitor.current.facts], [["reparse"], {}]);
+});
 
 test("an idle node only reads files, and checks again after its own or a peer's reload", async () => {
   const { world, monitor, advance } = await start();
