@@ -5,12 +5,12 @@ import type { Scenario } from "./script.js";
 export const exitBeforePromotion: Scenario = {
   name: "exit-before-promotion",
   text: "No exit is announced under a token that the chosen node can still use after a restart.",
-  // With a pre_promote hook, the node takes the lease before it records its promotion.
-  knobs: { quorum: true, vetoChance: 1 },
+  // With a pre_promote hook, the node takes the lease before it records its promotion. In quorum mode, it would give the token
+  // up after a restart.
+  knobs: { vetoChance: 1 },
   async run(script) {
     const first = await script.steady();
-    await script.until("both standbys in the set", () => script.state.durability.members.length === 3);
-    await script.steady();
+    await script.sleep(script.leaseMs);
     script.crashMachine(first.id, Number.POSITIVE_INFINITY);
     const chosen = await script.until("another node to be chosen", () => {
       const holder = currentHolder(script.state);

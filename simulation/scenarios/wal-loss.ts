@@ -143,60 +143,65 @@ const primaryAndKeeperLost: Scenario = {
   },
 };
 
+export const standbyForgets: Scenario = {
+  name: "standby-forgets-before-election",
+  text: "If a standby restarts without commits that it has confirmed, the crashed primary's healthy host supplies them.",
+  knobs,
+  async run(script) {
+    const [primary, ahead, behind] = await confirmOnOneStandby(script);
+    loseWal(script, ahead, behind);
+    script.cutReplication(primary.id);
+    script.crashMachine(ahead.id);
+    await script.until("the standby to be back", () => ahead.reachable);
+    await script.sleep(script.leaseMs / 10);
+    primary.offUntilMs = script.world.nowMs + 2 * script.leaseMs;
+    primary.killPostmaster();
+    await expectCommitsKept(script, primary);
+  },
+};
+
+const standbyForgetsBeforeOperator: Scenario = {
+  name: "standby-forgets-before-operator-failover",
+  text: "An election does not pass over the old primary's higher position on the word of a standby that has lost WAL.",
+  knobs,
+  async run(script) {
+    const [primary, ahead, behind] = await confirmOnOneStandby(script);
+    loseWal(script, ahead, behind);
+    script.cutReplication(primary.id);
+    script.crashMachine(ahead.id);
+    await script.until("the standby to be back", () => ahead.reachable);
+    await script.sleep(script.leaseMs / 10);
+    forceFailover(script.agent(behind.id), null);
+    await expectCommitsKept(script, primary);
+  },
+};
+
+export const chosenStandbyForgets: Scenario = {
+  name: "chosen-standby-loses-wal",
+  text: "A standby that restarts with less WAL than it was chosen with is not promoted.",
+  knobs,
+  async run(script) {
+    const [primary, ahead, behind] = await confirmOnOneStandby(script);
+    primary.offUntilMs = script.world.nowMs + 2 * script.leaseMs;
+    primary.killPostmaster();
+    await script.until("the standby to be chosen", () => currentHolder(script.state) === ahead.id);
+    loseWal(script, ahead, behind);
+    script.crashMachine(ahead.id);
+    await expectCommitsKept(script, primary);
+  },
+};
+
 export const walLosses: readonly Scenario[] = [
   shortOffer,
   shortRecovery,
   ...holeInOffer,
   standbyLosesUnreplayedWal,
   standbyRestartsWithoutWal,
+  standbyForgets,
+  standbyForgetsBeforeOperator,
   bothCopiesLost,
   primaryAndKeeperLost,
 ];
 
-/** The election does not pass these yet. */
-export const failingWalLosses: readonly Scenario[] = [
-  {
-    name: "standby-forgets-before-election",
-    text: "If a standby restarts without commits that it has confirmed, the crashed primary's healthy host supplies them.",
-    knobs,
-    async run(script) {
-      const [primary, ahead, behind] = await confirmOnOneStandby(script);
-      loseWal(script, ahead, behind);
-      script.cutReplication(primary.id);
-      script.crashMachine(ahead.id);
-      await script.until("the standby to be back", () => ahead.reachable);
-      await script.sleep(script.leaseMs / 10);
-      primary.offUntilMs = script.world.nowMs + 2 * script.leaseMs;
-      primary.killPostmaster();
-      await expectCommitsKept(script, primary);
-    },
-  },
-  {
-    name: "standby-forgets-before-operator-failover",
-    text: "An election does not pass over the old primary's higher position on the word of a standby that has lost WAL.",
-    knobs,
-    async run(script) {
-      const [primary, ahead, behind] = await confirmOnOneStandby(script);
-      loseWal(script, ahead, behind);
-      script.cutReplication(primary.id);
-      script.crashMachine(ahead.id);
-      await script.until("the standby to be back", () => ahead.reachable);
-      await script.sleep(script.leaseMs / 10);
-      forceFailover(script.agent(behind.id), null);
-      await expectCommitsKept(script, primary);
-    },
-  },
-  {
-    name: "chosen-standby-loses-wal",
-    text: "A standby that restarts with less WAL than it was chosen with is not promoted.",
-    knobs,
-    async run(script) {
-      const [primary, ahead, behind] = await confirmOnOneStandby(script);
-      script.crashMachine(primary.id, 4 * script.leaseMs);
-      await script.until("the standby to be chosen", () => currentHolder(script.state) === ahead.id);
-      loseWal(script, ahead, behind);
-      ahead.stop("immediate");
-      await expectCommitsKept(script, primary);
-    },
-  },
-];
+/** The product does not pass these yet. */
+export const failingWalLosses: readonly Scenario[] = [chosenStandbyForgets];

@@ -1,5 +1,5 @@
-/** Bugs that let one bad disk lose acknowledged commits in quorum mode. Release 0.9.0 had the first two. */
-import { shortOffer, shortRecovery, standbyLosesUnreplayedWal } from "../scenarios/wal-loss.js";
+/** Bugs that let one bad disk lose acknowledged commits in quorum mode. Release 0.9.0 had all but the last. */
+import { shortOffer, shortRecovery, standbyForgets, standbyLosesUnreplayedWal } from "../scenarios/wal-loss.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
 
 const rule = "invariant quorum-keeps-commits";
@@ -27,7 +27,19 @@ export const walLoss: readonly Mutant[] = [
       "A primary's position after recovery suffices before the standbys have answered.",
       admit,
       {
-        "&& mayBeContradicted(input, claims)": "&& false",
+        "if (mayBeContradicted(input, claims))": "if (false)",
+      },
+    ),
+  ),
+  exposedBy(
+    standbyForgets,
+    bug(
+      "restarted-standby-is-trusted",
+      rule,
+      "A standby vouches for its position although it has not caught up since its start.",
+      admit,
+      {
+        "stated.isUnverified === true": "false",
       },
     ),
   ),
@@ -39,7 +51,7 @@ export const walLoss: readonly Mutant[] = [
       "A standby vouches for its position although it has confirmed WAL that it cannot replay.",
       admit,
       {
-        "report.damagedUpTo !== undefined": "false",
+        "report.damagedUpTo === undefined": "true",
       },
     ),
   ),

@@ -41,10 +41,8 @@ export class WalLossChecks {
   /**
    * Call when a node is chosen without this commit. The loss is excused if each member of the set that still has the commit
    * has failed too, or if there is none, as when the primary has committed alone.
-   * - After a standby's disk, it is enough that the leader does not hear from the member. The leader then sees what it would
-   *   see if that host were lost and no disk were bad, and must go on at once.
-   * - After the disk of a primary, whose word is known to be doubtful, the election must also have waited for the member.
-   *   It cannot wait for ever, because the cluster must survive a restart of its primary after the loss of a standby.
+   * A member has failed if the election has waited for its answer in vain, or if it has failed within its own promotion.
+   * The wait must end, because the cluster has to survive the restart of one node while another's host is lost.
    * @param hasReported whether a member has sent its position for this election
    */
   chosenWithout(
@@ -57,11 +55,10 @@ export class WalLossChecks {
     const loser = this.loserOf(commit);
     // A standby whose replay has met the hole knows what it has confirmed.
     if (loser === undefined || loser.receivedPastHole !== null) return;
-    const wasPrimary = loser.id === before.lastGranted?.holder || loser.id === loser.lostRecords?.branch.writer;
     const waitMs = holderWaitMs(before.leaseMs) * (1 - 2 * world.knobs.clockRateBound) - 2;
     const hasFailed = (id: NodeId): boolean => {
+      if (isInUnopened(servers[id] as Server, commit, before)) return true;
       const isHeard = this.#contacts.isHeardByProposer(id, command, before);
-      if (!wasPrimary) return !isHeard;
       const waitedMs = Math.max(
         command.atMs - this.#electionSinceMs,
         this.#contacts.unheardByProposerMs(id, command, before),
@@ -84,4 +81,11 @@ export class WalLossChecks {
   opened(): void {
     this.#excused = null;
   }
+}
+
+/** Whether the server has the commit only as part of a promotion of its own that the log does not record as opened. */
+function isInUnopened({ id, branch }: Server, commit: WalPosition, { promotions }: ControlState): boolean {
+  if (branch.writer !== id) return false;
+  const promotion = promotions.findLast(({ holder, timeline }) => holder === id && timeline === branch.timeline);
+  return promotion === undefined || (promotion.hasOpened !== true && commit.branch === branch);
 }

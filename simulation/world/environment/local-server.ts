@@ -312,7 +312,7 @@ function observe(host: AgentHost): ServerObservation {
     pendingSettings: host.stall === "lowerSettings" ? ["max_connections"] : [],
     readsArchive: host.readsArchive,
     waitsForArchive: host.stall === "hangingArchive",
-    receiver: upstream === null ? waiting : { status: "streaming", latestEndLsn: toLsn(host.written) },
+    receiver: upstream === null ? waiting : { status: "streaming", latestEndLsn: toLsn(upstream.announced) },
     // Like a real start time, it differs from that of a machine which this one has replaced.
     postmasterStartTime: `${host.id}.${host.life}`,
     synchronousStandbyNames: listOnDisk === null ? "" : formatSyncList(listOnDisk),

@@ -79,6 +79,8 @@ export interface Session {
   /** The member as which the standby streams, by its connection string. */
   readonly name: NodeId;
   sent: number;
+  /** The end of the upstream's flushed WAL, according to the last message that the receiver has got. */
+  announced: number;
   /** Flushed at the standby, as the walsender knows. */
   flushed: number;
   /** The WAL sender's own copy of the synchronous standby list. */
@@ -128,6 +130,7 @@ export function connect(cluster: ReplicationNetwork, standby: Peer): boolean {
     standby,
     name: standby.streamsAs,
     sent: standby.written,
+    announced: upstream.flushed,
     flushed: standby.flushed,
     list: upstream.listOnDisk,
     listGeneration: upstream.listGeneration,
@@ -192,7 +195,7 @@ export function ship(cluster: ReplicationNetwork, upstream: Peer): void {
       shipAgain(cluster, session);
       continue;
     }
-    const { branch } = upstream;
+    const { branch, flushed: announced } = upstream;
     const atMost = cluster.world.faultsPaused ? Number.POSITIVE_INFINITY : cluster.knobs.shipRecords;
     const end = standby.files === null ? upstream.flushed : Math.min(upstream.flushed, nextFork(branch, session.sent));
     const flushed = Math.min(end, session.sent + atMost, readableUpTo(upstream.hole, session.sent));
@@ -202,6 +205,7 @@ export function ship(cluster: ReplicationNetwork, upstream: Peer): void {
       standby.volumes.write(["wal"], 1, () => {
         session.inFlight = false;
         if (!session.alive) return;
+        session.announced = announced;
         standby.receive(branch, flushed, () => reply(cluster, session));
         ship(cluster, upstream);
       }),
