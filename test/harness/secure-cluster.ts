@@ -28,6 +28,7 @@ const adapted = [
   "backups/s3",
   "clients/proxy-sessions",
   "clients/routing",
+  "upgrade/from-0.9.0",
   "upgrade/mixed-protocols",
   "upgrade/replaced-files",
 ];

@@ -11,9 +11,9 @@ import type { Location } from "../../../src/control/membership/location.js";
 import { readLocation } from "../../../src/storage/location.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { waitFor } from "../../harness/wait.js";
-import { standing } from "../../support/checks.js";
 import { collect } from "../../support/commands.js";
 import { deadlineMs } from "../../support/slots.js";
+import { expectAddresses } from "./addresses.js";
 import { lastUpgradedHost, testUpgradeFrom } from "./release-upgrade.js";
 
 let proxy: TestPooler;
@@ -36,16 +36,6 @@ const { scenario } = testUpgradeFrom({
     location = await readLocation(join(pgdata, "pg_replica"));
   },
 });
-
-async function expectAddresses(proxies: TestPooler): Promise<void> {
-  const { cluster } = proxies;
-  const { port } = cluster.node((await standing(cluster)).primary);
-  const ports = { primary: proxies.through(proxies.primaryPort), pooled: proxies.config };
-  for (const [name, config] of Object.entries(ports))
-    await waitFor(`the ${name} address`, async () => (await proxies.serverPort(config)) === port, deadlineMs);
-  const readsStandby = async () => (await proxies.serverPort(proxies.through(proxies.readPort))) !== port;
-  await waitFor("the read address", readsStandby, deadlineMs);
-}
 
 scenario("the old controller has followed the upgraded nodes", () => expectAddresses(proxy));
 

@@ -1,6 +1,5 @@
 // A rolling upgrade from release 0.8.0, with failovers between the releases. The old release writes an entry of peer protocol 5,
 // takes a backup to an SFTP server, and has a doubtful database.
-// @core
 // @postgres installed
 // @long
 

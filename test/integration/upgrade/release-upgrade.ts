@@ -9,6 +9,7 @@ import type { DemoCluster, DemoHost } from "../../../src/cli/demo/demo-cluster.j
 import { rpcRequest } from "../../../src/transport/index.js";
 import { own, temporaryDirectory } from "../../harness/installation.js";
 import { type Scenarios, useCluster } from "../../harness/scenario.js";
+import { needsPlainCluster } from "../../harness/secure-cluster.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -25,6 +26,8 @@ export interface Release {
   readonly settings?: Readonly<Record<string, string>>;
   /** Runs on the old release, before the first node is upgraded. */
   readonly prepare?: (cluster: DemoCluster) => Promise<void>;
+  /** Runs after each failover. */
+  readonly afterFailover?: () => Promise<void>;
   /** Runs after the failovers, when only the standby "a" still has the old release. */
   readonly prepareLastNode?: (cluster: DemoCluster) => Promise<void>;
   /** Further options for the rolling restart that completes the upgrade. */
@@ -83,9 +86,9 @@ export function testUpgradeFrom(previous: Release): Scenarios {
     await waitForUpgraded(cluster, previous, ["b"]);
   });
 
-  scenario("the old release fails over to the new one", (cluster) => failOver(cluster, "a", "b"));
+  scenario("the old release fails over to the new one", (cluster) => failOver(cluster, previous, "a", "b"));
 
-  scenario("the new release fails over to the old one", (cluster) => failOver(cluster, "b", "a"));
+  scenario("the new release fails over to the old one", (cluster) => failOver(cluster, previous, "b", "a"));
 
   scenario("a new agent promotes a server that still runs the old library", async (cluster) => {
     const node = cluster.node("c");
@@ -93,7 +96,7 @@ export function testUpgradeFrom(previous: Release): Scenarios {
     await installation("c").install(currentBuild);
     node.killAgent();
     await waitForUpgraded(cluster, previous, ["b", "c"]);
-    await failOver(cluster, "a", "c");
+    await failOver(cluster, previous, "a", "c");
     assert.equal(node.postmasterPid(), postmaster);
     assert.match(await readFile(`/proc/${postmaster}/maps`, "utf8"), /pg_replica\.so \(deleted\)/);
   });
@@ -114,17 +117,20 @@ export function testUpgradeFrom(previous: Release): Scenarios {
     await waitForUpgraded(cluster, previous, names(cluster));
   });
 
-  scenario("the comment in the secret file is no longer a credential", async (cluster) => {
-    for (const { address: host, raftPort: port } of cluster.nodes) {
-      const request = (text: string) =>
-        rpcRequest(
-          { host, port, secret: Buffer.from(text), tls: null, timeoutMs: deadlineMs },
-          { kind: "clusterInfo" },
-        );
-      await assert.rejects(request(comment), { code: "TRANSPORT_DENIED" });
-      assert.equal((await request(secret)).ok, true);
-    }
-  });
+  // A cluster with TLS would refuse these requests before it looks at the secret.
+  if (needsPlainCluster(process.argv[1] ?? "")) {
+    scenario("the comment in the secret file is no longer a credential", async (cluster) => {
+      for (const { address: host, raftPort: port } of cluster.nodes) {
+        const request = (text: string) =>
+          rpcRequest(
+            { host, port, secret: Buffer.from(text), tls: null, timeoutMs: deadlineMs },
+            { kind: "clusterInfo" },
+          );
+        await assert.rejects(request(comment), { code: "TRANSPORT_DENIED" });
+        assert.equal((await request(secret)).ok, true);
+      }
+    });
+  }
 
   scenario("the extension is updated, and no acknowledged row is lost", async (cluster) => {
     const { primary } = await standing(cluster);
@@ -142,7 +148,7 @@ export function testUpgradeFrom(previous: Release): Scenarios {
 }
 
 /** Kills the primary's host. The third node is tagged nofailover, so that `to` is the only candidate. */
-async function failOver(cluster: DemoCluster, from: string, to: string): Promise<void> {
+async function failOver(cluster: DemoCluster, previous: Release, from: string, to: string): Promise<void> {
   const [third = ""] = names(cluster).filter((name) => name !== from && name !== to);
   await tag(cluster, third, "nofailover", { nofailover: true });
   await cluster.waitForHealthy(deadlineMs);
@@ -156,6 +162,7 @@ async function failOver(cluster: DemoCluster, from: string, to: string): Promise
   await load.waitForSession(to, performance.now());
   cluster.node(from).startHost();
   await tag(cluster, third, "", { nofailover: false });
+  await previous.afterFailover?.();
 }
 
 async function waitForQuorumMode(cluster: DemoCluster): Promise<void> {
