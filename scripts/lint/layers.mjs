@@ -1,9 +1,9 @@
 // Checks which folders of src/ and simulation/ import which, and that no files or folders form a cycle. Also runs the
-// checks of core-files.mjs. Run by `npm run lint`.
+// checks of critical-files.mjs. Run by `npm run lint`.
 import { readFileSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { corePage, coreProblems, parseCoreFiles } from "./core-files.mjs";
+import { criticalPage, criticalProblems, parseCriticalFiles } from "./critical-files.mjs";
 import { importCycles, readTree } from "./imports.mjs";
 import { simulationProblems } from "./simulation-layers.mjs";
 
@@ -128,9 +128,9 @@ for (const [file, { text, imports }] of tree) {
 
 const simulation = readTree(join(root, "../simulation"));
 const repository = dirname(root);
-const core = parseCoreFiles(readFileSync(join(repository, corePage), "utf8"), repository);
+const critical = parseCriticalFiles(readFileSync(join(repository, criticalPage), "utf8"), repository);
 problems.push(
-  ...coreProblems(tree, Object.values(core).flat(), repository),
+  ...criticalProblems(tree, Object.values(critical).flat(), repository),
   ...importCycles("src", tree),
   ...simulationProblems(simulation),
   ...importCycles("simulation", simulation),

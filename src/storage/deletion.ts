@@ -1,7 +1,8 @@
 /**
  * All recursive removals go through this file. Removing a scratch directory takes the same call as removing a database, so each
  * caller states its `Ground`. Search for "asked", "replicated" and "limit" to find the calls that can cost a user's data.
- * `npm run lint` forbids recursive removals elsewhere, and those three grounds outside the files of docs/internals/core.md.
+ * `npm run lint` forbids recursive removals elsewhere, and those three grounds outside the
+ * "Critical files" in docs/internals/architecture.md.
  *
  * No function here follows a symbolic link below its path. Only `emptyDirectoryExcept` fails if the path does not exist.
  */

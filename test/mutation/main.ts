@@ -12,7 +12,7 @@ import { guardFiles, guards } from "./scope.js";
 const usage = `usage: npm run mutate -- [options] [FILE or FOLDER]...
   --sample N      try N random mutants (default: all)
   --seed S        seed of the sample (default: random)
-  --tests PATH    unit tests to use; can be repeated (default: those of the core's folders, except cli)
+  --tests PATH    unit tests to use; can be repeated (default: those of the critical files' folders, except cli)
   --simulator     also try the survivors against the simulator's recorded seeds and scenarios
   --jobs N        worker processes (default: one per core)`;
 
@@ -100,7 +100,7 @@ async function main(): Promise<boolean> {
     },
   });
   const unknown = positionals.find((path) => !guardFiles.some((file) => file.startsWith(path)));
-  if (unknown !== undefined) throw new UsageError(`"${unknown}" has no file that docs/internals/core.md lists`);
+  if (unknown !== undefined) throw new UsageError(`"${unknown}" has no file that docs/internals/architecture.md lists`);
   const isWanted = (file: string) => positionals.length === 0 || positionals.some((path) => file.startsWith(path));
   const all = guardFiles.filter(isWanted).flatMap(mutantsOf);
   const seed = integer("--seed", values.seed, 0);

@@ -54,9 +54,13 @@ test("the HTTP reference lists exactly the routes", () => {
   assert.deepEqual(sorted(listed), sorted([...knownPaths, "/ui", "/events", ...writes]));
 });
 
-test("the code tour names files that exist", () => {
-  for (const path of captures(read("docs/internals/code-tour.md"), /`((?:src|extension)\/[^`]+)`/g))
-    assert(existsSync(path), path);
+test("the architecture page and the code tour name files that exist", () => {
+  const text = read("docs/internals/architecture.md") + read("docs/internals/code-tour.md");
+  for (const path of captures(text, /`((?:src|extension)\/[^`]+)`/g)) assert(existsSync(path), path);
+  for (const [, parent, rows = ""] of text.matchAll(/^\| In `(.*)` .*\n((?:\|.*\n)+)/gm)) {
+    const folders = captures(captures(rows, /^\|([^|]*)/gm).join(), /`(.*?)`/g);
+    for (const folder of folders) assert(existsSync(`${parent}/${folder}`), `${parent}/${folder}`);
+  }
 });
 
 test("the architecture page shows the import rules that the linter enforces", () => {

@@ -3,25 +3,29 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 
 const lint: {
-  parseCoreFiles(page: string, root: string): Record<string, string[]>;
-  coreProblems(tree: Map<string, { text: string }>, files: string[], root: string): string[];
-} = await import(pathToFileURL("scripts/lint/core-files.mjs").href);
+  parseCriticalFiles(page: string, root: string): Record<string, string[]>;
+  criticalProblems(tree: Map<string, { text: string }>, files: string[], root: string): string[];
+} = await import(pathToFileURL("scripts/lint/critical-files.mjs").href);
 
 const problemsOf = (text: string, listed: string[] = []) =>
-  lint.coreProblems(new Map([["agent/jobs.ts", { text }]]), listed, ".").join();
+  lint.criticalProblems(new Map([["agent/jobs.ts", { text }]]), listed, ".").join();
 
 test("the list keeps the page's order, and a star stands for the files that no row names", () => {
-  const page = "## One\n| Why? | `src/control/durability` | `*` |\n## Two\n| | `src/control/durability` | `rules` |\n";
-  assert.deepEqual(lint.parseCoreFiles(`${page}| | \`extension\` | \`hooks.c\` |\n`, "."), {
-    one: ["src/control/durability/mode.ts"],
-    two: ["src/control/durability/rules.ts", "extension/hooks.c"],
-  });
+  const page =
+    "## Critical files\n### One\n| Why? | `src/control/durability` | `*` |\n### Two\n| | `src/control/durability` | `rules` |\n";
+  assert.deepEqual(
+    lint.parseCriticalFiles(`${page}| | \`extension\` | \`hooks.c\` |\n## Other\n| | \`src\` | \`x\` |\n`, "."),
+    {
+      one: ["src/control/durability/mode.ts"],
+      two: ["src/control/durability/rules.ts", "extension/hooks.c"],
+    },
+  );
 });
 
 test("only a listed file may move the primary role, change the lease or delete a user's data", () => {
   const powers = ['submit({ type: "grant", token });', "await server.promote(1);", 'removeTree(join(a, b), "asked");'];
   for (const text of powers) {
-    assert.match(problemsOf(text), /is not listed in docs\/internals\/core.md/, text);
+    assert.match(problemsOf(text), /is not listed in docs\/internals\/architecture.md/, text);
     assert.equal(problemsOf(text, ["src/agent/jobs.ts"]), "");
   }
   assert.equal(problemsOf('removeTree(scratch, "own");'), "");

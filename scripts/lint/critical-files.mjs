@@ -1,12 +1,13 @@
-// Reads the list of the core's files from the auditors' page, and checks that no other file has the core's powers.
+// Reads the list of critical files from the manual, and checks that no other file has their powers.
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 
-export const corePage = "docs/internals/core.md";
+export const criticalPage = "docs/internals/architecture.md";
 
-/** Returns the files of each section of the page, by its heading. A file belongs to the first row that names it. */
-export function parseCoreFiles(page, root) {
-  const rows = page.split(/^## /m).flatMap((section) => {
+/** Returns the files of each part of the list, by its heading. A file belongs to the first row that names it. */
+export function parseCriticalFiles(page, root) {
+  const list = page.split(/^## /m).find((section) => section.startsWith("Critical files\n"));
+  const rows = list.split(/^### /m).flatMap((section) => {
     const area = section.slice(0, section.indexOf("\n")).toLowerCase();
     return [...section.matchAll(/^\|[^|]*\| `([\w/-]+)` \| (.*) \|$/gm)].flatMap(([, folder, names]) =>
       names.split(", ").map((name) => ({ area, folder, name: name.replaceAll("`", "") })),
@@ -43,10 +44,10 @@ const recursiveRemoval =
   /\b(?:rm|rmSync|rmdir|rmdirSync)\([^;]*\brecursive\b|(?<!shellCommand\(\[)"rm", "-\w*[rR]|\brm -\w*[rR]/;
 
 /** @param tree the result of `readTree` for src */
-export function coreProblems(tree, files, root) {
+export function criticalProblems(tree, files, root) {
   const problems = files.flatMap((file, index) => {
-    if (!existsSync(join(root, file))) return `${corePage}: ${file} does not exist`;
-    return files.indexOf(file) === index ? [] : `${corePage}: ${file} is listed twice`;
+    if (!existsSync(join(root, file))) return `${criticalPage}: ${file} does not exist`;
+    return files.indexOf(file) === index ? [] : `${criticalPage}: ${file} is listed twice`;
   });
   for (const [file, { text }] of tree) {
     const code = text.replace(/^\s*(?:\/\/|\/?\*).*$/gm, "");
@@ -54,7 +55,7 @@ export function coreProblems(tree, files, root) {
       problems.push(`src/${file}: removes a directory recursively; use src/storage/deletion.ts`);
     if (files.includes(`src/${file}`)) continue;
     for (const [what, pattern] of powers)
-      if (pattern.test(code)) problems.push(`src/${file}: ${what}, but is not listed in ${corePage}`);
+      if (pattern.test(code)) problems.push(`src/${file}: ${what}, but is not listed in ${criticalPage}`);
   }
   return problems;
 }
