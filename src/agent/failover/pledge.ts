@@ -38,6 +38,8 @@ export interface PledgerOptions extends NodeContext {
 type Pledge = Extract<NodeAction, { type: "pledge" }>;
 
 export class Pledger {
+  /** `NodeInput.pledgeAtStart`. */
+  readonly pledgeAtStart: Token | null;
   readonly #options: PledgerOptions;
   #pledgedFor: Token | null = null;
   #report: { readonly token: Token; readonly report: Report } | null = null;
@@ -49,6 +51,7 @@ export class Pledger {
 
   constructor(options: PledgerOptions) {
     this.#options = options;
+    this.pledgeAtStart = options.record.pledge;
   }
 
   async answer(action: Pledge): Promise<void> {

@@ -20,7 +20,6 @@ import type { PromotionWait } from "../../control/peers/gossip.js";
 import { isTurnToRestart } from "../../control/server/restart-turn.js";
 import type { CommandBody } from "../../control/state/entries.js";
 import { compareLsn } from "../../control/values/lsn.js";
-import { tokensEqual } from "../../control/values/token.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { LogIndex } from "../../raft/types.js";
 import type { AppMessageOf } from "../../transport/types.js";
@@ -357,10 +356,7 @@ export class Reconciler {
       mayPrimaryCommit: holder !== undefined && now - holder.receivedAtMs < (holder.gossip.lease?.remainingMs ?? 0),
       offered: this.walTaker.offered,
       pledgedFor: this.pledger.pledgedFor,
-      hasRestartedSinceReport:
-        record.pledge !== null &&
-        tokensEqual(record.pledge, state.current) &&
-        this.pledger.positionFor(record.pledge) === null,
+      pledgeAtStart: this.pledger.pledgeAtStart,
     };
   }
 

@@ -173,8 +173,8 @@ export interface NodeInput {
   } | null;
   /** The token for which this agent process has stored and proven a pledge, and made its report. */
   readonly pledgedFor: Token | null;
-  /** True if this node has pledged the current token, but an earlier agent process has reported its position. */
-  readonly hasRestartedSinceReport?: boolean;
+  /** `pledge` when this agent started. An earlier agent may have reported a position for that token. */
+  readonly pledgeAtStart?: Token | null;
 }
 
 export type NodeAction =

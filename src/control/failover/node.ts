@@ -191,12 +191,13 @@ function asHolder(input: NodeInput, token: Token): NodeAction {
   // The server began its promotion under this token and is in recovery, as after a restart. A token is good for one
   // promotion only, so release it and let the leader choose again.
   if (server.inRecovery && tokensEqual(input.promotedUnder, token)) return releasing(input, token);
-  // The server may have lost WAL since it was chosen for its position, so under the guarantee it must report again.
-  if (server.inRecovery && input.hasRestartedSinceReport === true && state.durability.inForce !== null) {
+  // The node may have been chosen for a position that it reported before a restart, and have lost WAL since. Under the
+  // guarantee, that takes a new election.
+  if (server.inRecovery && tokensEqual(input.pledgeAtStart ?? null, token) && state.durability.inForce !== null) {
     return {
       type: "release",
       token,
-      text: `Node ${nodeName(state, input.selfId)} was restarted before its promotion.`,
+      text: `Node ${nodeName(state, input.selfId)} was restarted during its election.`,
     };
   }
   if (!server.inRecovery && !tokensEqual(input.promotedUnder, token) && !isAdopting(input)) {

@@ -81,6 +81,8 @@ test("a rejoin names the primary as its source and the other data nodes as alter
     ],
     method: "rewind",
     nearby: ["c", "b"],
+    // Nothing is known about their checks.
+    suspects: ["b", "d"],
     node: "a",
     clusterId: "cluster",
     why: "diverged",

@@ -681,11 +681,11 @@ test("a former primary whose disk has lost the end of its WAL is re-cloned", () 
 });
 
 test("under the quorum guarantee, a chosen node that has restarted since its report gives up its promotion", () => {
-  const chosen = (cluster: Cluster & { first: Token }, hasRestartedSinceReport: boolean) => {
-    cluster.begin();
+  const chosen = (cluster: Cluster & { first: Token }, hasRestarted: boolean) => {
+    const token = cluster.begin();
     cluster.promote(2, cluster.first);
     cluster.grant();
-    return decideNode(nodeInput(cluster.state, { hasRestartedSinceReport }));
+    return decideNode(nodeInput(cluster.state, { pledgeAtStart: hasRestarted ? token : cluster.first }));
   };
   is(chosen(quorumCluster(), true), "release");
   is(chosen(quorumCluster(), false), "promote");
