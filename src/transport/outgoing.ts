@@ -6,8 +6,10 @@
  * uses whichever the peer answers first. A peer that was only paused or busy answers the old one first, so a false alarm
  * loses no message.
  */
+
 import { splitAddress } from "../control/api/view.js";
 import { describeError } from "../control/errors.js";
+import { nextPauseMs } from "../control/values/backoff.js";
 import type { Message, NodeId } from "../raft/types.js";
 import { describeEnding, type Ending } from "./connection.js";
 import { DialedConnection } from "./dialed.js";
@@ -79,7 +81,7 @@ export class OutgoingLink {
   #credentialsDiffer = false;
   #retry: NodeJS.Timeout | null = null;
   #silence: NodeJS.Timeout | undefined;
-  #delayMs: number;
+  #pauseMs: number | null = null;
   #beatsSincePing = 0;
   #stopped = false;
 
@@ -98,7 +100,6 @@ export class OutgoingLink {
     this.#problems = problems;
     this.#events = events;
     this.#key = `member ${id}`;
-    this.#delayMs = options.reconnectMinMs;
   }
 
   get established(): boolean {
@@ -145,7 +146,7 @@ export class OutgoingLink {
 
   /** Reconnects without waiting for the backoff, because the peer has just shown that it is up. */
   hurry(): void {
-    this.#delayMs = this.#options.reconnectMinMs;
+    this.#pauseMs = null;
     if (this.#attempt?.connection === null) this.#attempt.close();
     this.#dial();
   }
@@ -263,7 +264,7 @@ export class OutgoingLink {
     // The peer has closed its end already, so no message on the old connection can follow one on the new.
     old?.close();
     this.#failure = null;
-    this.#delayMs = this.#options.reconnectMinMs;
+    this.#pauseMs = null;
     this.#problems.wellAgain(this.#key);
     this.#events.onUp(dialed.dialer.peerVersion);
   }
@@ -297,8 +298,9 @@ export class OutgoingLink {
   }
 
   #retryLater(): void {
-    const delayMs = this.#delayMs * (0.5 + this.#tuning.random() / 2);
-    this.#delayMs = Math.min(this.#delayMs * 2, this.#options.reconnectMaxMs);
+    const { reconnectMinMs: firstMs, reconnectMaxMs: longestMs } = this.#options;
+    this.#pauseMs = nextPauseMs({ firstMs, longestMs }, this.#pauseMs);
+    const delayMs = this.#pauseMs * (0.5 + this.#tuning.random() / 2);
     this.#cancelRetry();
     this.#retry = setTimeout(() => this.#dial(), delayMs);
   }

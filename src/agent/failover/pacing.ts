@@ -1,6 +1,7 @@
 /** Limits how often the Raft leader acts: one proposal at a time, with a backoff for rejections and leadership transfers. */
 
 import type { Outcome } from "../../control/state/entries.js";
+import { nextPauseMs } from "../../control/values/backoff.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 
@@ -77,9 +78,10 @@ export class Pacing {
   #pauseFor(key: string, code: string): void {
     const { leaseMs } = this.#options.driver.state;
     const shortest = leaseMs / pauseSteps;
-    const before = this.#pause !== null && this.#pause.key === key ? this.#pause.waitMs : 0;
+    const before = this.#pause !== null && this.#pause.key === key ? this.#pause.waitMs : null;
+    const grown = nextPauseMs({ firstMs: shortest, longestMs: leaseMs }, before);
     // A leadership transfer ends soon, so it does not increase the backoff.
-    const waitMs = code === "transferring" ? shortest : Math.min(leaseMs, Math.max(shortest, before * 2));
+    const waitMs = code === "transferring" ? shortest : Math.max(shortest, grown);
     this.#pause = {
       key: code === "transferring" ? anyAction : key,
       againAtMs: this.#options.clock.now() + waitMs,
@@ -96,7 +98,8 @@ export class Pacing {
     const last = this.#offer?.key === key ? this.#offer : null;
     if (last !== null && now < last.againAtMs) return false;
     const isSoon = last !== null && now < last.againAtMs + last.waitMs;
-    const waitMs = isSoon ? Math.min(4 * last.waitMs, longestOfferPause * leaseMs) : leaseMs;
+    const backoff = { firstMs: leaseMs, longestMs: longestOfferPause * leaseMs, factor: 4 };
+    const waitMs = nextPauseMs(backoff, isSoon ? last.waitMs : null);
     this.#offer = { key, againAtMs: now + waitMs, waitMs };
     return true;
   }
