@@ -4,7 +4,7 @@ import { whySuccessorWouldWait } from "../../../../src/control/failover/successi
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import type { QuorumPolicy } from "../../../../src/control/state/policy.js";
 import { type Cluster, quorumCluster, steadyCluster } from "../fixtures.js";
-import { heard, now } from "../leader-fixtures.js";
+import { heard, now, retag } from "../leader-fixtures.js";
 
 function why({ state }: Cluster, running: Record<number, Partial<Gossip>>, target: number | null = 2) {
   const voters = state.members.map(({ id }) => id);
@@ -51,4 +51,20 @@ test("beside a running witness, the successor commits alone, unless a rule forbi
 test("asynchronous mode needs no other standby, and a candidate that is down is left to its own refusal", () => {
   assert.equal(why(steadyCluster(), { 2: {} }), null);
   assert.equal(why(quorumCluster(), { 3: {} }), null);
+});
+
+test("under a strict rule, a successor needs a standby that may be synchronous", () => {
+  const strict = (members: number[]) => withPolicy(quorumCluster(["a", "b", "c"], 1, members), { strict: true });
+  assert.equal(why(strict([1, 2, 3]), { 2: {}, 3: {} }), null);
+  const cluster = strict([1, 2]);
+  retag(cluster, 3, { nosync: true });
+  assert.match(why(cluster, { 2: {}, 3: {} }) ?? "", /too few other nodes could confirm its commits$/);
+});
+
+test("a successor that cannot replicate from others may still commit alone beside a witness", () => {
+  assert.equal(why(quorumCluster(["a", "b", "w"]), { 2: { facts: { cannotReplicate: true } }, 3: witness }), null);
+});
+
+test("a successor whose commits a standby can confirm needs no running witness", () => {
+  assert.equal(why(quorumCluster(["a", "b", "c", "w1", "w2"]), { 2: {}, 3: {} }), null);
 });
