@@ -64,10 +64,16 @@ export async function crashForGood(
   scene: Scene,
   crash: (scene: Scene) => unknown = killSenders,
 ): Promise<() => Promise<void>> {
-  const path = join(scene.old.pgdata, "pg_hba.conf");
+  const repair = await preventStart(scene.old);
+  await crash(scene);
+  return repair;
+}
+
+/** Makes the next start of the server fail. Returns the repair. */
+export async function preventStart({ pgdata }: DemoNode): Promise<() => Promise<void>> {
+  const path = join(pgdata, "pg_hba.conf");
   const rules = await readFile(path);
   await appendFile(path, "not a rule\n");
-  await crash(scene);
   return () => writeFile(path, rules);
 }
 

@@ -24,12 +24,14 @@ const deadlineMs = 60_000;
 underLoad("the loss of the primary's host loses no acknowledged row", async (cluster, load) => {
   await waitForQuorumSet(cluster, 1, 2);
   const before = await standing(cluster);
+  const log = await watchLog(cluster, before.primary);
   await cluster.node(before.primary).killHost();
   await load.waitForNewPrimary(before);
   const others = names(cluster).filter((name) => name !== before.primary);
   expectOnePromotion(before, await standing(cluster, others));
   cluster.node(before.primary).startHost();
   await settle(load, "none");
+  assert.doesNotMatch(await log(), /re-cloning|rebuilt from/, "a former primary with a sound disk keeps its data");
   await waitForQuorumSet(cluster, 1, 2);
 });
 
@@ -162,7 +164,9 @@ onOneVersion(scenario)(
           ),
         );
         const reported = views.map((view) => view?.waitingFor ?? "").join(" ");
-        return new RegExp(`need 1 more of .*${older} \\(its disk was restored`).test(reported) || reported;
+        return (
+          new RegExp(`need 1 more of .*${older} \\(its disk has lost WAL or was restored`).test(reported) || reported
+        );
       },
       deadlineMs,
     );
