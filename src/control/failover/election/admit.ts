@@ -157,10 +157,15 @@ function isForeign(state: ControlState, claim: Claim): boolean {
  */
 function asRival(state: ControlState, claim: Claim): Point | null {
   if (!state.durability.members.includes(claim.node) || isForeign(state, claim)) return null;
-  const promotion = promotionOf(state, claim.token);
-  if (promotion === undefined || promotion.forkLsn === null) return claim;
-  if (promotion.timeline !== claim.timeline) return null;
-  return promotion.hasOpened === true ? claim : { token: promotion.parent, lsn: promotion.forkLsn };
+  const timeline = promotionOf(state, claim.token)?.timeline ?? claim.timeline;
+  return timeline === claim.timeline ? beforeUnopened(state, claim) : null;
+}
+
+/** Goes back to the last promotion that is known to have opened. Returns null if a switch point on the way is not known. */
+function beforeUnopened(state: ControlState, point: Point): Point | null {
+  const promotion = promotionOf(state, point.token);
+  if (promotion === undefined || promotion.hasOpened === true) return point;
+  return promotion.forkLsn === null ? null : beforeUnopened(state, { token: promotion.parent, lsn: promotion.forkLsn });
 }
 
 /** Whether the node was the primary that wrote the end of this WAL. It has then been restarted, and has only its files to go by. */

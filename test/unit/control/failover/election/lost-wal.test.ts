@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { admit } from "../../../../../src/control/failover/election/admit.js";
-import { candidatesAmong } from "../../../../../src/control/failover/election/evidence.js";
+import { candidatesAmong, ceilingOf } from "../../../../../src/control/failover/election/evidence.js";
 import type { Report } from "../../../../../src/control/state/promotion.js";
 import { type Cluster, leaderInput, quorumCluster, steadyCluster } from "../../fixtures.js";
 import { type Change, elect, grantTo, heard, release, reports } from "../../leader-fixtures.js";
@@ -150,4 +150,38 @@ test("a node whose switch point never reached the log is promoted again from its
     elect(cluster, { 2: at(token, "0/260", { timeline: 3 }), 3: at(first, "0/200") }, { gossip }),
     "promote 2",
   );
+});
+
+for (const isMarked of [true, false]) {
+  const failure = isMarked ? "nobody can follow" : "fails before its switch point is logged";
+  test(`a node that ${failure} is not chosen for ever once the old primary is back`, () => {
+    const cluster = quorumCluster();
+    const { first } = cluster;
+    cluster.begin();
+    let token = first;
+    const winners = [];
+    for (let round = 1; round <= 6; round++) {
+      token = cluster.promote(2, token);
+      cluster.grant();
+      const timeline = 2 + round;
+      if (isMarked) cluster.apply({ type: "marked", token, timeline, forkLsn: `0/${1 + round}00` });
+      cluster.begin({ reason: "open-timeout" });
+      const others = { 2: at(token, `0/${1 + round}60`, { timeline }), 3: at(first, "0/200") };
+      // a is down during the first election.
+      winners.push(elect(cluster, round === 1 ? others : { 1: at(first, "0/200"), ...others }, late));
+    }
+    assert.match(winners.at(-1) ?? "", /^promote [13]$/, winners.join(", "));
+  });
+}
+
+test("a restarted node does not outweigh the WAL with which an unopened primary was chosen", () => {
+  const cluster = quorumCluster();
+  const { first } = cluster;
+  const token = grantTo(cluster, 2, first);
+  cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/300" });
+  cluster.begin({ reason: "operator", target: 3 });
+  const restartedAt = (lsn: string) => at(first, lsn, { isUnverified: true });
+  const given = { 1: at(first, "0/300"), 2: at(token, "0/360", { timeline: 3 }), 3: restartedAt("0/200") };
+  const { evidence } = admit(leaderInput(cluster.state, { reports: reports(given) }));
+  assert.deepEqual(ceilingOf({ evidence }, 3), { kind: "ceiling", node: 3, token: first, lsn: "0/300" });
 });
