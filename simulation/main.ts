@@ -14,7 +14,6 @@ import { scenarios } from "./scenarios/index.js";
 import { interruptedOperations } from "./scenarios/operations.js";
 import { interruptedRotations, interruptedSecurings } from "./scenarios/rotation.js";
 import type { Scenario } from "./scenarios/script.js";
-import { failingWalLosses } from "./scenarios/wal-loss.js";
 import { type Stack, stacks } from "./stacks/options.js";
 
 interface Totals {
@@ -84,7 +83,6 @@ function scenarioNamed(name: string): Scenario {
     ...interruptedGenerations,
     ...interruptedRotations,
     ...interruptedSecurings,
-    ...failingWalLosses,
   ].find((known) => known.name === name);
   if (scenario !== undefined) return scenario;
   throw new UsageError(`--scenario must be one of ${scenarios.map((known) => known.name).join(", ")}, not "${name}"`);

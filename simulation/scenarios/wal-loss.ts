@@ -199,9 +199,7 @@ export const walLosses: readonly Scenario[] = [
   standbyRestartsWithoutWal,
   standbyForgets,
   standbyForgetsBeforeOperator,
+  chosenStandbyForgets,
   bothCopiesLost,
   primaryAndKeeperLost,
 ];
-
-/** The product does not pass these yet. */
-export const failingWalLosses: readonly Scenario[] = [chosenStandbyForgets];

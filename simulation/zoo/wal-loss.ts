@@ -1,5 +1,11 @@
 /** Bugs that let one bad disk lose acknowledged commits in quorum mode. Release 0.9.0 had all but the last. */
-import { shortOffer, shortRecovery, standbyForgets, standbyLosesUnreplayedWal } from "../scenarios/wal-loss.js";
+import {
+  chosenStandbyForgets,
+  shortOffer,
+  shortRecovery,
+  standbyForgets,
+  standbyLosesUnreplayedWal,
+} from "../scenarios/wal-loss.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
 
 const rule = "invariant quorum-keeps-commits";
@@ -40,6 +46,18 @@ export const walLoss: readonly Mutant[] = [
       admit,
       {
         "stated.isUnverified === true": "false",
+      },
+    ),
+  ),
+  exposedBy(
+    chosenStandbyForgets,
+    bug(
+      "promotes-after-restart",
+      rule,
+      "A node that has restarted since it was chosen is promoted without another report.",
+      "src/control/failover/node.js",
+      {
+        "tokensEqual(input.pledgeAtStart ?? null, token)": "false",
       },
     ),
   ),
