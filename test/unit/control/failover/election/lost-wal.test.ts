@@ -181,7 +181,7 @@ test("a restarted node does not outweigh the WAL with which an unopened primary 
   cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/300" });
   cluster.begin({ reason: "operator", target: 3 });
   const restartedAt = (lsn: string) => at(first, lsn, { isUnverified: true });
-  const given = { 1: at(first, "0/300"), 2: at(token, "0/360", { timeline: 3 }), 3: restartedAt("0/200") };
-  const { evidence } = admit(leaderInput(cluster.state, { reports: reports(given) }));
+  const given = { 2: at(token, "0/360", { timeline: 3 }), 3: restartedAt("0/200") };
+  const { evidence } = admit(leaderInput(cluster.state, { reports: reports(given), ...late }));
   assert.deepEqual(ceilingOf({ evidence }, 3), { kind: "ceiling", node: 3, token: first, lsn: "0/300" });
 });
