@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
 # The release tier of the tests: all that scripts/test.sh leaves out, on PostgreSQL 13 to 19. Installs what it needs.
-#   scripts/test-release.sh                    all of it
-#   scripts/test-release.sh --core             only what CI always runs, which includes the models
-#   scripts/test-release.sh --share N          only one share of the rest
-#   scripts/test-release.sh --core --share N   both, as in .ci/run
+#   scripts/test-release.sh                      all of it
+#   scripts/test-release.sh --common             only what CI always runs, which includes the models
+#   scripts/test-release.sh --share N            only one share of the rest
+#   scripts/test-release.sh --common --share N   both, as in .ci/run
 # All arguments are passed to "npm run tests", so a file or folder narrows the choice.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
 
 case " $* " in
-  *" --core "*) has_core=true ;;
-  *" --share"[\ =]*) has_core=false ;;
-  *) has_core=true ;;
+  *" --common "*) has_common=true ;;
+  *" --share"[\ =]*) has_common=false ;;
+  *) has_common=true ;;
 esac
 
-check_core() {
+check_common() {
   local models checker major pg_config
   say "dependencies: licences, SBOM, known vulnerabilities"
   scripts/audit.sh
@@ -45,7 +45,7 @@ prepare_everything
 # A wrong argument must not cost the minutes of the steps below.
 npm run -s tests -- --tier release --list "$@" >/dev/null
 install_all FAULT_INJECTION=1
-if "$has_core"; then check_core; else install_test_servers; fi
+if "$has_common"; then check_common; else install_test_servers; fi
 what="the release tier${*:+ ($*)}"
 say "tests of $what"
 run_tests --tier release "$@"

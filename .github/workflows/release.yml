@@ -41,7 +41,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [core, share 1, share 2, share 3, share 4, share 5]
+        part: [common, share 1, share 2, share 3, share 4, share 5]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
@@ -65,7 +65,7 @@ jobs:
       - name: Trust the checkout
         run: git config --global --add safe.directory "$PWD"
       - name: Run the quick tier
-        if: matrix.part == 'core'
+        if: matrix.part == 'common'
         run: scripts/test.sh --no-skips
       - name: Run this part of the release tier
         run: scripts/test-release.sh --no-skips --${{ matrix.part }}

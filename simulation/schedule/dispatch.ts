@@ -27,7 +27,7 @@ export function dispatch(world: World): void {
   }
   const node = world.nodes[id] as SimulatedNode;
   if (kind === EventKind.restart) {
-    if (node.core === null && node.life === life) start(world, node);
+    if (node.raft === null && node.life === life) start(world, node);
   } else if (kind === EventKind.machine) {
     if (node.machineLife === life) (payload as Job).run();
   } else if (node.running) handleAgent(world, node, kind, life, payload);
@@ -41,8 +41,8 @@ function handleAgent(world: World, node: SimulatedNode, kind: number, life: numb
     world.queue.push(node.pausedUntilMs, kind, node.id, life, payload);
     return;
   }
-  const { core } = node;
-  if (core === null) {
+  const { raft } = node;
+  if (raft === null) {
     if (kind === EventKind.layer) (payload as Job).run();
     return;
   }
@@ -50,7 +50,7 @@ function handleAgent(world: World, node: SimulatedNode, kind: number, life: numb
   const driver = world.layer.runner?.driverOf(node);
   switch (kind) {
     case EventKind.tick:
-      core.tick(node.now(world.nowMs));
+      raft.tick(node.now(world.nowMs));
       scheduleTick(world, node);
       pump(world, node);
       world.observe(node);
@@ -59,7 +59,7 @@ function handleAgent(world: World, node: SimulatedNode, kind: number, life: numb
       break;
     case EventKind.deliver:
       if (driver !== undefined) driver.step(payload as Message);
-      else deliver(world, node, core, payload as Message);
+      else deliver(world, node, raft, payload as Message);
       break;
     case EventKind.deliverLayer:
       world.layer.runner?.message(node, life, payload as AppMessage);
@@ -71,7 +71,7 @@ function handleAgent(world: World, node: SimulatedNode, kind: number, life: numb
       synced(world, node);
       break;
     case EventKind.peerLost:
-      (driver ?? core).reportUnreachable(payload as NodeId);
+      (driver ?? raft).reportUnreachable(payload as NodeId);
       pump(world, node);
       break;
     case EventKind.layer:
@@ -83,9 +83,9 @@ function handleAgent(world: World, node: SimulatedNode, kind: number, life: numb
   world.observe(node);
 }
 
-function deliver(world: World, node: SimulatedNode, core: RaftNode, message: Message): void {
+function deliver(world: World, node: SimulatedNode, raft: RaftNode, message: Message): void {
   try {
-    core.step(message, node.now(world.nowMs));
+    raft.step(message, node.now(world.nowMs));
   } catch (error) {
     // This error is legitimate only if the disk really was rolled back.
     if (!(error instanceof RolledBackError) || node.rolledBack === null) throw error;

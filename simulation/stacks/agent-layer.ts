@@ -209,7 +209,7 @@ export class AgentLayer implements Layer, AgentRunner {
     const components = process?.agent.components;
     if (!components) return;
     const { machine: node, host, world } = process;
-    if (node.core === null) this.#attach(node, components.driver.core);
+    if (node.raft === null) this.#attach(node, components.driver.raft);
     world.observe(node);
     this.#noteApplied(node);
     const { pledgedFor } = components.reconciler.pledger;
@@ -232,15 +232,15 @@ export class AgentLayer implements Layer, AgentRunner {
     process.promotionWait = wait && { ...wait, sinceMs: process.promotionWait?.sinceMs ?? world.nowMs };
   }
 
-  #attach(node: SimulatedNode, core: RaftNode): void {
+  #attach(node: SimulatedNode, raft: RaftNode): void {
     const world = this.#world;
-    node.core = core;
+    node.raft = raft;
     node.applied = 0;
-    node.seen.take(core);
+    node.seen.take(raft);
     world.observer.started(node.id, node.seen);
     // A leader can commit an entry and change the voters in one event. The commit must be checked against the old voters.
-    const proposeConfChange = core.proposeConfChange.bind(core);
-    core.proposeConfChange = (...args) => {
+    const proposeConfChange = raft.proposeConfChange.bind(raft);
+    raft.proposeConfChange = (...args) => {
       try {
         world.observe(node);
       } catch (error) {

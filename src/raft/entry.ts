@@ -6,7 +6,7 @@ import type { Entry, Snapshot } from "./types.js";
 const entryOverheadBytes = 16;
 const bytesPerMember = 8;
 
-/** Returns the entry if it is frozen, or else a frozen copy. The core never modifies the payload. */
+/** Returns the entry if it is frozen, or else a frozen copy. The Raft node never modifies the payload. */
 export function freezeEntry(entry: Entry): Entry {
   if (Object.isFrozen(entry)) return entry;
   const { term, index } = entry;

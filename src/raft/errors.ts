@@ -1,6 +1,6 @@
-/** The errors of the core, each with a stable `code`, and the assertion that stays on in production. */
+/** The errors of Raft, each with a stable `code`, and the assertion that stays on in production. */
 
-/** The core, its storage or the cluster violated a safety rule. The process must stop. */
+/** The Raft node, its storage or the cluster violated a safety rule. The process must stop. */
 export class RaftInvariantError extends Error {
   readonly code: string = "RAFT_INVARIANT";
   override readonly name: string = "RaftInvariantError";

@@ -1,4 +1,4 @@
-/** The Raft core's public surface. */
+/** The public surface of the Raft layer. */
 export {
   configurationProblem,
   emptyConfiguration,

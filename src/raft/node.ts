@@ -1,4 +1,4 @@
-/** One Raft node, the public interface of the core. It dispatches each input to the module that implements the rule. */
+/** One Raft node, the public interface of this layer. It dispatches each input to the module that implements the rule. */
 
 import { appendEntry } from "./append.js";
 import {

@@ -1,5 +1,5 @@
 /**
- * The mutable state of one node, shared by the files of the core, and the few operations all of them need. Everything is
+ * The mutable state of one node, shared by the files of this layer, and the few operations all of them need. Everything is
  * synchronous: between reading (role, term) and using them nothing else can run (R29).
  */
 import { isVoter } from "./configuration.js";

@@ -1,8 +1,8 @@
 /**
- * The vocabulary of the Raft core: ids, log entries, configurations, messages and the surface that drives a node.
+ * The vocabulary of Raft: ids, log entries, configurations, messages and the surface that drives a node.
  *
- * The core is pure. Time, randomness, storage and the network are injected: every input takes the caller's monotonic
- * time in milliseconds, and everything the core wants done comes out of {@link Ready}.
+ * This layer is pure. Time, randomness, storage and the network are injected: every input takes the caller's monotonic
+ * time in milliseconds, and everything a node wants done comes out of {@link Ready}.
  *
  * Names follow Ongaro's dissertation (2014) and the field's common usage.
  */
@@ -11,7 +11,7 @@
 export type NodeId = number;
 export type Term = number;
 export type LogIndex = number;
-/** Milliseconds of the caller's monotonic clock; the core asserts that it never regresses. */
+/** Milliseconds of the caller's monotonic clock; the node asserts that it never regresses. */
 export type Millis = number;
 
 /** Voters of the incoming (or only) configuration, of the outgoing one while joint, and learners. Sorted ascending. */
@@ -262,7 +262,7 @@ export interface RaftNode {
   /** Reports that everything in `ready` is durable and that its committed entries are applied. */
   advance(ready: Ready): void;
   /**
-   * Gives the core the application's state at `upTo` (an applied index); the log before it can be dropped, except for a tail.
+   * Gives the node the application's state at `upTo` (an applied index); the log before it can be dropped, except for a tail.
    * Returns the snapshot (configuration and term as of `upTo`) for the caller to store.
    */
   compact(upTo: LogIndex, data?: Uint8Array): Snapshot;

@@ -18,7 +18,7 @@ import { changedSince } from "./work-tree.js";
 
 const usage = `usage: npm run tests -- [options] [FILE or FOLDER]...
   --tier NAME     only this tier: ${tiers.join(" or ")}
-  --core          only the core, which CI always runs, and any share that is named
+  --common        only the common part, which CI always runs, and any share that is named
   --share N       only this share of the rest; can be repeated
   --changed REF   only the files that tell most about the changes since this commit, in about ten minutes
   --name PATTERN  only the tests whose names match this regular expression; give their file too
@@ -144,7 +144,7 @@ function checkNamePattern(pattern: string, paths: readonly string[], recordsCost
 function printJobs(jobs: readonly Job[], suite: readonly Job[]): void {
   const shares = sharesOf(suite).map((share) => share.map(nameOf));
   for (const job of jobs) {
-    const part = job.isCore ? "core" : `share ${shares.findIndex((names) => names.includes(nameOf(job))) + 1}`;
+    const part = job.isCommon ? "common" : `share ${shares.findIndex((names) => names.includes(nameOf(job))) + 1}`;
     console.log(`${job.tier.padEnd(8)}${part.padEnd(8)}${describeJob(job)}`);
   }
 }
@@ -154,7 +154,7 @@ async function main(): Promise<boolean> {
     allowPositionals: true,
     options: {
       tier: { type: "string" },
-      core: { type: "boolean", default: false },
+      common: { type: "boolean", default: false },
       share: { type: "string", multiple: true, default: [] },
       changed: { type: "string" },
       name: { type: "string" },
@@ -171,10 +171,11 @@ async function main(): Promise<boolean> {
   if (values.name !== undefined) checkNamePattern(values.name, positionals, values["record-costs"]);
   const files = positionals.flatMap(testFiles);
   const suite = readSuite(installed);
-  const matching = keepParts(suite, { core: values.core, shares }).filter(
+  const matching = keepParts(suite, { common: values.common, shares }).filter(
     ({ file, tier }) => tier === (values.tier ?? tier) && (positionals.length === 0 || files.includes(file)),
   );
-  if (matching.length === 0) throw new UsageError("no test file matches; check the paths, --tier, --core and --share");
+  if (matching.length === 0)
+    throw new UsageError("no test file matches; check the paths, --tier, --common and --share");
   const named = only === null ? matching : onceOn(only, matching);
   const { jobs, report } =
     values.changed === undefined

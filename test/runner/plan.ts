@@ -19,7 +19,7 @@ export interface Job {
   /** An earlier job runs the whole file, so this one leaves out the tests that do not depend on the version. */
   readonly isRepeat: boolean;
   /** CI always runs it. Every other job is in one of the shares. */
-  readonly isCore: boolean;
+  readonly isCommon: boolean;
   /** Start early, so that the run does not end with one long file on an idle machine. */
   readonly long: boolean;
   /** Nothing else may run meanwhile. */
@@ -40,20 +40,20 @@ export function jobsOf(file: string, source: string, installed: number): Job[] {
   const isUnit = file.startsWith("test/unit/");
   let tier: Tier = isUnit ? "quick" : "release";
   let listed: number[] = [];
-  let isCore = startsSingleServers(file);
+  let isCommon = startsSingleServers(file);
   const flags = { long: false, alone: false };
   for (const [line, name, text = ""] of source.matchAll(/^\/\/ @(\S+)(.*)$/gm)) {
     const values = text.split(" ").filter(Boolean);
     const versions = values.map((value) => (value === "installed" ? installed : Number(value)));
     const named = tiers.find((known) => known === text.trim());
     if (name === "tier" && named !== undefined) tier = named;
-    else if (name === "core" && values.length === 0) isCore = true;
+    else if (name === "common" && values.length === 0) isCommon = true;
     else if ((name === "long" || name === "alone") && values.length === 0) flags[name] = true;
     else if (name === "postgres" && !isUnit && values.length > 0 && versions.every((v) => majors.includes(v))) {
       listed = [...new Set(versions)];
     } else {
       throw new Error(
-        `${file}: invalid line "${line}"; use @tier quick, @tier release, @core, @long, @alone, or, in an integration test, ` +
+        `${file}: invalid line "${line}"; use @tier quick, @tier release, @common, @long, @alone, or, in an integration test, ` +
           `@postgres with some of: ${majors.join(" ")} installed`,
       );
     }
@@ -63,7 +63,7 @@ export function jobsOf(file: string, source: string, installed: number): Job[] {
     tier: jobTier,
     major,
     isRepeat,
-    isCore: jobTier === "quick" || (isCore && !isRepeat),
+    isCommon: jobTier === "quick" || (isCommon && !isRepeat),
     ...flags,
   });
   if (isUnit) return [job(tier, null)];

@@ -16,16 +16,16 @@ export function readSuite(installed: number): Job[] {
 }
 
 export interface Parts {
-  readonly core: boolean;
+  readonly common: boolean;
   /** Numbered from 1. */
   readonly shares: readonly number[];
 }
 
 /** Keeps the whole suite if no part is named. */
-export function keepParts(suite: readonly Job[], { core, shares }: Parts): Job[] {
-  if (!core && shares.length === 0) return [...suite];
+export function keepParts(suite: readonly Job[], { common, shares }: Parts): Job[] {
+  if (!common && shares.length === 0) return [...suite];
   const dealt = sharesOf(suite).flatMap((jobs, index) => (shares.includes(index + 1) ? jobs : []));
-  return suite.filter((job) => (job.isCore ? core : dealt.includes(job)));
+  return suite.filter((job) => (job.isCommon ? common : dealt.includes(job)));
 }
 
 /** Keeps one job of each file, and runs the whole file on this version. */

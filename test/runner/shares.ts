@@ -1,4 +1,4 @@
-// Deals the jobs outside the core into the shares, of which CI runs one at a time. Pure.
+// Deals the jobs outside the common part into the shares, of which CI runs one at a time. Pure.
 import { dirname } from "node:path";
 import { type Job, nameOf } from "./plan.js";
 
@@ -16,7 +16,7 @@ export function dealShares(
   const seconds = (job: Job) => secondsOf(nameOf(job));
   const shares = listed.map((): Job[] => []);
   const unlisted: Job[] = [];
-  for (const job of jobs.filter(({ isCore }) => !isCore)) {
+  for (const job of jobs.filter(({ isCommon }) => !isCommon)) {
     const share = shares[listed.findIndex((names) => names.includes(nameOf(job)))];
     (share ?? unlisted).push(job);
   }

@@ -19,8 +19,8 @@ import type { Marks } from "../../engine/marks.js";
 import { mix } from "../../engine/random.js";
 import { Violation } from "../../engine/violation.js";
 import type { Disk } from "../../world/disk/disk.js";
-import type { CoreView } from "../../world/machines/core-view.js";
 import type { RaftObserver } from "../../world/machines/observer.js";
+import type { RaftView } from "../../world/machines/raft-view.js";
 
 /** What the checker remembers of one node. */
 type Held = Pick<Disk, "snapshot" | "entries">;
@@ -88,7 +88,7 @@ export class RaftChecker implements RaftObserver {
   }
 
   /** A process started from its disk. */
-  started(node: NodeId, status: CoreView): void {
+  started(node: NodeId, status: RaftView): void {
     const before = this.#seen[node];
     if (before !== undefined && status.term < before.promisedTerm) {
       throw new Violation(
@@ -130,7 +130,7 @@ export class RaftChecker implements RaftObserver {
   }
 
   /** After every event that touched a node. */
-  observe(node: NodeId, status: CoreView): void {
+  observe(node: NodeId, status: RaftView): void {
     const seen = this.#seen[node] as Seen;
     // A leader that commits its own removal commits as the leader and is a follower at the end of the same event.
     const led = status.role === "leader" || (seen.role === "leader" && seen.term === status.term);
@@ -165,7 +165,7 @@ export class RaftChecker implements RaftObserver {
     if (status.commit !== seen.commit) this.#commitMoved(node, seen, status, led);
   }
 
-  #roleChanged(node: NodeId, seen: Seen, status: CoreView): void {
+  #roleChanged(node: NodeId, seen: Seen, status: RaftView): void {
     if (seen.role === "leader") {
       this.#marks.steppedDown++;
       if (!status.config.voters.includes(node)) this.#marks.leaderRemoved++;
@@ -198,7 +198,7 @@ export class RaftChecker implements RaftObserver {
   }
 
   /** The configuration in force is the newest in the log, or the snapshot's; checked when the log is all durable. */
-  #configurationInForce(node: NodeId, status: CoreView): void {
+  #configurationInForce(node: NodeId, status: RaftView): void {
     const disk = this.#disks[node] as Disk;
     if (disk.lastIndex !== status.lastIndex || disk.termAt(disk.lastIndex) !== status.lastTerm) return;
     let expected = disk.snapshot.config;
@@ -209,7 +209,7 @@ export class RaftChecker implements RaftObserver {
     }
   }
 
-  #commitMoved(node: NodeId, seen: Seen, status: CoreView, led: boolean): void {
+  #commitMoved(node: NodeId, seen: Seen, status: RaftView, led: boolean): void {
     const { commit } = status;
     if (commit < seen.commit) fail("commit-regressed", node, `commit ${seen.commit} became ${commit}`);
     seen.commit = commit;
@@ -230,7 +230,7 @@ export class RaftChecker implements RaftObserver {
     return best;
   }
 
-  #quorumDurable(node: NodeId, status: CoreView, voters: readonly NodeId[]): void {
+  #quorumDurable(node: NodeId, status: RaftView, voters: readonly NodeId[]): void {
     let durable = 0;
     for (const voter of voters) {
       const disk = this.#disks[voter];
@@ -322,7 +322,7 @@ export class RaftChecker implements RaftObserver {
   }
 
   /** A leader's own new configuration entries: one uncommitted at a time, none before its no-op is committed. */
-  appending(node: NodeId, ready: Ready, status: CoreView): void {
+  appending(node: NodeId, ready: Ready, status: RaftView): void {
     const seen = this.#seen[node] as Seen;
     const first = ready.entries[0];
     // What is truncated here may have held the newest configuration; the one before it is then committed or unknown.
@@ -478,7 +478,7 @@ function sameIds(a: readonly NodeId[], b: readonly NodeId[]): boolean {
   return a.length === b.length && a.every((id, i) => id === b[i]);
 }
 
-function holds({ snapshot, entries }: Held, { commit, term }: CoreView): boolean {
+function holds({ snapshot, entries }: Held, { commit, term }: RaftView): boolean {
   if (snapshot.index >= commit) return snapshot.index > commit || snapshot.term === term;
   return entries[commit - snapshot.index - 1]?.term === term;
 }

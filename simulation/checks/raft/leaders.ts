@@ -6,7 +6,7 @@ import type { World } from "../../world/machines/world.js";
 
 /** A leader steps down when its disk has kept it from applying a committed entry for an election timeout (R28). */
 export function checkStall(world: World, node: SimulatedNode): void {
-  if (node.core === null || node.job?.kind !== "ready") return;
+  if (node.raft === null || node.job?.kind !== "ready") return;
   const { electionTimeoutMs } = world.knobs;
   const nowMs = node.now(world.nowMs);
   if (nowMs - node.jobSinceMs >= electionTimeoutMs) world.marks.diskStalled++;

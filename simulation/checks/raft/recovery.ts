@@ -88,7 +88,7 @@ export class RaftRecovery {
 
   #behind(node: SimulatedNode | undefined): string | null {
     const wroteAt = this.#world.firstAfterFaults;
-    if (node === undefined || node.halted || (node.core !== null && node.applied >= wroteAt)) return null;
+    if (node === undefined || node.halted || (node.raft !== null && node.applied >= wroteAt)) return null;
     return `member ${node.id} has applied ${node.applied}, a write after the faults is at ${wroteAt}`;
   }
 }

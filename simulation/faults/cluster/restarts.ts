@@ -17,7 +17,7 @@ function maintain(cluster: Cluster): void {
   if (truth.members.length === 0) return;
   const { id, name, maintenance } = random.pick(truth.members);
   const host = cluster.servers[id];
-  if (cluster.processes[cluster.writable?.id ?? 0]?.machine.core?.status().config.voters.length === 1) {
+  if (cluster.processes[cluster.writable?.id ?? 0]?.machine.raft?.status().config.voters.length === 1) {
     world.marks.count("writableAsOnlyVoter");
   }
   if (maintenance === undefined || random.chance(0.15)) {

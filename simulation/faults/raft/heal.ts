@@ -10,7 +10,7 @@ export function heal(world: World): NodeId {
   const deaf = whoStaysDeaf(world);
   world.network.heal(deaf);
   world.firewall.clear();
-  for (const node of world.nodes) if (node !== undefined && node.core === null) start(world, node);
+  for (const node of world.nodes) if (node !== undefined && node.raft === null) start(world, node);
   return deaf;
 }
 

@@ -65,7 +65,7 @@ function checkRollback(world: World, node: SimulatedNode): void {
   if (node.halted || node.rolledBack === null) return;
   if (endIfUnproven(world, node)) return;
   // An image from before the node joined is a lost disk: the agent waits to be added again, and runs no Raft.
-  const waitsToJoin = node.core === null && node.disk.hardState.term === 0;
+  const waitsToJoin = node.raft === null && node.disk.hardState.term === 0;
   // Detection is impossible if the node was paused, or if late appends have restored its log.
   if (waitsToJoin || node.pausedUntilMs > world.nowMs || holdsAgain(node.disk, node.rolledBack.forgotten)) {
     world.marks.rolledBackUnproven++;

@@ -10,16 +10,16 @@ const forever = Number.POSITIVE_INFINITY;
 /** Longer than any schedule. A stalled write needs a time at which to end. */
 const stallMs = 1_000_000;
 
-/** Applies a few faults at once. The nodes of `core` keep running, and keep their connections to one another. */
-export function applyLastingFaults(script: Script, random: Random, core: readonly NodeId[]): void {
+/** Applies a few faults at once. The nodes of `spared` keep running, and keep their connections to one another. */
+export function applyLastingFaults(script: Script, random: Random, spared: readonly NodeId[]): void {
   const { world } = script;
   const all = script.state.members.map(({ id }) => id);
-  const victims = all.filter((id) => !core.includes(id));
+  const victims = all.filter((id) => !spared.includes(id));
   const block = (rule: Rule, from: NodeId, to: NodeId) => {
-    const isInCore = core.includes(from) && core.includes(to);
+    const isSpared = spared.includes(from) && spared.includes(to);
     // Agents can still talk while one of them can dial.
     if (from === to) return;
-    if (isInCore && (rule !== "raft" || !world.firewall.admits("raft", to, from))) return;
+    if (isSpared && (rule !== "raft" || !world.firewall.admits("raft", to, from))) return;
     world.note(`firewall: ${rule} from ${from} to ${to}`);
     world.firewall.block(rule, from, to);
   };

@@ -58,24 +58,25 @@ async function runSchedule(script: Script, random: Random): Promise<void> {
   await script.sleep(script.leaseMs * random.between(2, 3));
   await script.steady();
 
-  const core = random.chance(0.7) ? drawCore(script.state, random) : [];
-  world.note(`the faults spare ${core.join(", ") || "no majority"}`);
-  applyLastingFaults(script, random, core);
-  if (await settles(script, core.length > 0 ? progressLeases : watchLeases)) await testDoctor(script, random);
-  else if (core.length > 0) throw new Violation("no-progress", `no lasting primary, although nodes ${core} can talk`);
+  const spared = random.chance(0.7) ? drawSpared(script.state, random) : [];
+  world.note(`the faults spare ${spared.join(", ") || "no majority"}`);
+  applyLastingFaults(script, random, spared);
+  if (await settles(script, spared.length > 0 ? progressLeases : watchLeases)) await testDoctor(script, random);
+  else if (spared.length > 0)
+    throw new Violation("no-progress", `no lasting primary, although nodes ${spared} can talk`);
   // A write that has stalled ends only with its machine.
   for (const { id } of script.state.members) if (script.host(id).outageMs("storageStall") > 0) script.crashMachine(id);
 }
 
 /** A random majority that has a node to promote and satisfies the quorum rules, or none. */
-function drawCore(state: ControlState, random: Random): NodeId[] {
-  const core = [...state.members];
-  while (core.length > majorityOf(state.members.length)) core.splice(random.integer(0, core.length - 1), 1);
-  return couldHavePrimary(state, core) ? core.map(({ id }) => id) : [];
+function drawSpared(state: ControlState, random: Random): NodeId[] {
+  const spared = [...state.members];
+  while (spared.length > majorityOf(state.members.length)) spared.splice(random.integer(0, spared.length - 1), 1);
+  return couldHavePrimary(state, spared) ? spared.map(({ id }) => id) : [];
 }
 
-function couldHavePrimary({ durability, config }: ControlState, core: readonly Member[]): boolean {
-  const eligible = core.filter(isElectable);
+function couldHavePrimary({ durability, config }: ControlState, spared: readonly Member[]): boolean {
+  const eligible = spared.filter(isElectable);
   if (durability.inForce === null) return eligible.length > 0;
   const { second_site, strict } = config?.document.quorum ?? {};
   if (second_site === "required" && !eligible.some((a) => eligible.some((b) => inOtherSites(a, b)))) return false;

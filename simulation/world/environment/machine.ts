@@ -121,8 +121,8 @@ export function modelStore(cluster: Cluster, process: Process): StateStore {
     new Promise<void>((done) => {
       if (!process.isAlive) return;
       if (batch.snapshot) world.marks[batch.compaction ? "compacted" : "snapshotInstalled"]++;
-      // The first entry of a new cluster is written before there is a Raft core.
-      if (!batch.mustSync || (machine.core === null && machine.disk.lastIndex === 0)) {
+      // The first entry of a new cluster is written before there is a Raft node.
+      if (!batch.mustSync || (machine.raft === null && machine.disk.lastIndex === 0)) {
         machine.disk.begin(batch);
         if (batch.mustSync) machine.disk.sync();
         return done();

@@ -46,7 +46,7 @@ export function crash(world: World, node: SimulatedNode, scope: Scope | null = n
 /** Most peers notice that the connection has closed. */
 export function tellPeers(world: World, lost: NodeId): void {
   for (const other of world.nodes) {
-    if (other === undefined || other.id === lost || other.core === null) continue;
+    if (other === undefined || other.id === lost || other.raft === null) continue;
     if (world.crashRandom.chance(0.7)) peerLost(world, other, lost, world.crashRandom.exponential(2));
   }
 }

@@ -1,4 +1,4 @@
-/** Drives a core in the Raft-only stack, and performs the log writes of both stacks. */
+/** Drives a Raft node in the Raft-only stack, and performs the log writes of both stacks. */
 
 import type { RaftNode, ReadState, Ready } from "../../../src/raft/types.js";
 import { entryDigest } from "../../engine/digest.js";
@@ -12,12 +12,12 @@ import type { World } from "./world.js";
 
 const mostReadiesAtOnce = 10_000;
 
-/** Processes the core's output until it is idle or waits for the disk. */
+/** Processes the Raft node's output until it is idle or waits for the disk. */
 export function pump(world: World, node: SimulatedNode): void {
   if (world.layer.runner !== undefined) return;
-  for (let taken = 0; node.core !== null && node.job === null && node.core.hasReady(); taken++) {
+  for (let taken = 0; node.raft !== null && node.job === null && node.raft.hasReady(); taken++) {
     if (taken > mostReadiesAtOnce) throw new Violation("never-idle", `node ${node.id} always has something to do`);
-    const ready = node.core.ready();
+    const ready = node.raft.ready();
     if (ready.entries.length > 0) {
       // A commit may have caused these entries (a joint configuration left by itself): see it first.
       world.observe(node);
@@ -29,9 +29,9 @@ export function pump(world: World, node: SimulatedNode): void {
       startWrite(world, node, ready);
       return;
     }
-    finish(world, node, node.core, ready);
+    finish(world, node, node.raft, ready);
   }
-  const unblocked = node.core?.takeUnblocked() ?? null;
+  const unblocked = node.raft?.takeUnblocked() ?? null;
   if (unblocked === null) return;
   for (const message of unblocked.messages) world.sendRaft(message, node);
   for (const read of unblocked.readStates) readReady(world, node, read);
@@ -92,15 +92,15 @@ function diskFails(world: World, node: SimulatedNode): boolean {
 }
 
 function jobDone(world: World, node: SimulatedNode): void {
-  const { job, core } = node;
-  if (job === null || core === null) throw new Error(`node ${node.id} has no disk operation in flight`);
+  const { job, raft } = node;
+  if (job === null || raft === null) throw new Error(`node ${node.id} has no disk operation in flight`);
   if (crashHere(world, node)) {
     world.marks.crashBeforeSend++;
     crash(world, node);
     return;
   }
   node.job = null;
-  if (job.kind === "ready") finish(world, node, core, job.ready);
+  if (job.kind === "ready") finish(world, node, raft, job.ready);
   if (job.kind === "agent") job.done();
   pump(world, node);
 }
@@ -119,13 +119,13 @@ function diskDelay(world: World, node: SimulatedNode, meanMs: number): number {
   return world.injects("stall", node.id) ? base + stallMs : base;
 }
 
-function finish(world: World, node: SimulatedNode, core: RaftNode, ready: Ready): void {
+function finish(world: World, node: SimulatedNode, raft: RaftNode, ready: Ready): void {
   for (const message of ready.messagesAfterPersist) world.sendRaft(message, node);
   apply(world, node, ready);
-  core.advance(ready);
+  raft.advance(ready);
   for (const read of ready.readStates) readReady(world, node, read);
   if (ready.committedEntries.length === 0 && ready.snapshot === undefined) return;
-  compact(world, node, core);
+  compact(world, node, raft);
 }
 
 function apply(world: World, node: SimulatedNode, ready: Ready): void {
@@ -175,13 +175,13 @@ export function decodeNumber(data: Uint8Array): number {
   return Number(String.fromCharCode(...data));
 }
 
-function compact(world: World, node: SimulatedNode, core: RaftNode): void {
+function compact(world: World, node: SimulatedNode, raft: RaftNode): void {
   const { compactEvery } = world.knobs;
   if (compactEvery === 0 || node.applied - node.disk.snapshot.index < compactEvery || node.job !== null) return;
   // A newer snapshot from the leader is about to be written.
   world.observe(node);
   if (node.seen.firstIndex > node.applied + 1) return;
-  const snapshot = core.compact(node.applied, encodeNumber(node.digest));
+  const snapshot = raft.compact(node.applied, encodeNumber(node.digest));
   world.marks.compacted++;
   node.job = { kind: "compaction" };
   startWrite(world, node, { entries: [], snapshot, mustSync: true, compaction: true });

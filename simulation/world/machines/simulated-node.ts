@@ -2,7 +2,7 @@
 import type { PersistentState, RaftNode, Ready, Status } from "../../../src/raft/types.js";
 import type { Random } from "../../engine/random.js";
 import type { Disk } from "../disk/disk.js";
-import { CoreView } from "./core-view.js";
+import { RaftView } from "./raft-view.js";
 
 /** What the single disk operation in flight is for. */
 export type DiskJob =
@@ -38,11 +38,11 @@ export class SimulatedNode {
   life = 0;
   /** Incremented when the machine crashes. */
   machineLife = 0;
-  core: RaftNode | null = null;
-  /** True while a real agent runs, which has no core until it has joined its cluster. */
+  raft: RaftNode | null = null;
+  /** True while a real agent runs, which has no Raft node until it has joined its cluster. */
   isLaunched = false;
-  /** As of the last poll of the core (`World.observe`). */
-  readonly seen = new CoreView();
+  /** As of the last poll of the Raft node (`World.observe`). */
+  readonly seen = new RaftView();
   applied = 0;
   /** Digest of the applied entries, which is the whole application state in the Raft-only stack. */
   digest = 0;
@@ -92,26 +92,26 @@ export class SimulatedNode {
   }
 
   get running(): boolean {
-    return this.core !== null || this.isLaunched;
+    return this.raft !== null || this.isLaunched;
   }
 
   get leads(): boolean {
-    return this.core !== null && this.seen.role === "leader";
+    return this.raft !== null && this.seen.role === "leader";
   }
 
   get term(): number {
-    return this.core === null ? 0 : this.seen.term;
+    return this.raft === null ? 0 : this.seen.term;
   }
 
   get status(): Status | null {
-    return this.core === null ? null : this.core.status();
+    return this.raft === null ? null : this.raft.status();
   }
 
   /** Discards the memory of the agent process. */
   die(): void {
     this.life++;
     this.isLaunched = false;
-    this.core = null;
+    this.raft = null;
     this.job = null;
     this.rolledBack = null;
     this.pausedUntilMs = 0;

@@ -56,7 +56,7 @@ export function start(world: World, node: SimulatedNode): void {
   // A rolled-back node gets a longer grace period, so that a heartbeat is sure to reach it first.
   const restartGrace = node.rolledBack === null ? knobs.restartGrace : detectionElectionTimeouts;
   const initial = node.disk.read();
-  const core = createRaftNode({
+  const raft = createRaftNode({
     id: node.id,
     electionTimeoutMs: knobs.electionTimeoutMs,
     heartbeatIntervalMs: knobs.heartbeatIntervalMs,
@@ -67,11 +67,11 @@ export function start(world: World, node: SimulatedNode): void {
     restartGraceMs: node.life > 0 ? Math.floor(restartGrace * knobs.electionTimeoutMs) : 0,
     initial,
   });
-  node.core = core;
-  node.seen.take(core);
+  node.raft = raft;
+  node.seen.take(raft);
   node.applied = node.disk.snapshot.index;
   world.observer.started(node.id, node.seen);
-  core.tick(node.now(world.nowMs));
+  raft.tick(node.now(world.nowMs));
   scheduleTick(world, node);
   node.digest = decodeNumber(node.disk.snapshot.data);
   pump(world, node);

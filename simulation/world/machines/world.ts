@@ -82,7 +82,7 @@ export class World {
   readonly confirmedReadMs = new Map<number, number>();
   /** When the last pending effect of a fault ends. */
   latestEffectMs = 0;
-  /** Nodes whose core was called during this event and may have output. */
+  /** Nodes whose Raft node was called during this event and may have output. */
   readonly touched: SimulatedNode[] = [];
   /** A hash of every event and the resulting Raft state. */
   hash = 0;
@@ -122,11 +122,11 @@ export class World {
     this.isOver = true;
   };
 
-  /** Shows a node to the observer after its core may have changed. */
+  /** Shows a node to the observer after its Raft node may have changed. */
   observe(node: SimulatedNode): void {
-    if (node.core === null) return;
+    if (node.raft === null) return;
     const { seen } = node;
-    seen.take(node.core);
+    seen.take(node.raft);
     const state = mix(seen.term * 8 + seen.role.length, seen.commit * 4096 + seen.lastIndex);
     this.hash = mix(this.hash, state);
     this.observer.observe(node.id, seen);
@@ -219,8 +219,8 @@ export class World {
   }
 
   propose(node: SimulatedNode, data: Uint8Array): number {
-    if (node.core === null) return 0;
-    const result = node.core.propose(data, node.now(this.nowMs));
+    if (node.raft === null) return 0;
+    const result = node.raft.propose(data, node.now(this.nowMs));
     if (result.ok) node.proposals.set(result.index, result.term);
     else this.marks.proposalRefused++;
     this.touched.push(node);
@@ -234,8 +234,8 @@ export class World {
   }
 
   readIndex(node: SimulatedNode): ReadToken | null {
-    if (node.core === null) return null;
-    const token = node.core.readIndex(node.now(this.nowMs));
+    if (node.raft === null) return null;
+    const token = node.raft.readIndex(node.now(this.nowMs));
     const leaderAtMs = node.leads ? this.nowMs : null;
     node.reads.set(readKey(token.term, token.sequence), { acknowledged: this.maxAcknowledged, leaderAtMs });
     this.touched.push(node);
@@ -243,9 +243,9 @@ export class World {
   }
 
   changeConfiguration(node: SimulatedNode, change: ConfChange): ProposeResult {
-    if (node.core === null) return { ok: false, reason: "not-leader", message: "the agent is down" };
-    const before = node.core.status();
-    const result = node.core.proposeConfChange(change, node.now(this.nowMs));
+    if (node.raft === null) return { ok: false, reason: "not-leader", message: "the agent is down" };
+    const before = node.raft.status();
+    const result = node.raft.proposeConfChange(change, node.now(this.nowMs));
     if (result.ok) {
       this.marks.configurationProposed++;
       this.observer.changing(node.id, before, change);
@@ -257,18 +257,18 @@ export class World {
   transferLeadership(node: SimulatedNode, to: NodeId): void {
     this.marks.transferAsked++;
     if (this.#viaDriver(node, "transfer", (driver) => driver?.transferLeadership(to))) return;
-    node.core?.transferLeadership(to, node.now(this.nowMs));
+    node.raft?.transferLeadership(to, node.now(this.nowMs));
     this.touched.push(node);
   }
 
   campaign(node: SimulatedNode): void {
     this.marks.campaignAsked++;
     if (this.#viaDriver(node, "campaign", (driver) => driver?.campaign())) return;
-    node.core?.campaign(node.now(this.nowMs));
+    node.raft?.campaign(node.now(this.nowMs));
     this.touched.push(node);
   }
 
-  /** Runs `act` as an event of the node's real agent. Returns false if the world drives the core itself. */
+  /** Runs `act` as an event of the node's real agent. Returns false if the world drives the Raft node itself. */
   #viaDriver(node: SimulatedNode, name: string, act: (driver: ReturnType<AgentRunner["driverOf"]>) => void): boolean {
     const { runner } = this.layer;
     if (runner !== undefined) this.schedule(1, node.id, { name, run: () => act(runner.driverOf(node)) });

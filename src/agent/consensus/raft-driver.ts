@@ -1,6 +1,6 @@
 /**
- * Drives the pure Raft core: persists each Ready, sends its messages, applies committed entries, and resolves pending
- * proposals. This is the only place where the core meets disk, network and time.
+ * Drives the pure Raft node: persists each Ready, sends its messages, applies committed entries, and resolves pending
+ * proposals. This is the only place where the Raft node meets disk, network and time.
  */
 
 import { ControlError } from "../../control/errors.js";
@@ -48,7 +48,7 @@ export interface DriverOptions<State, Input> {
   readonly onApplied: () => void;
   readonly onReadState: (readState: ReadState) => void;
   /**
-   * Called when storage fails or the core detects an inconsistency. The process must exit without promising anything
+   * Called when storage fails or the Raft node detects an inconsistency. The process must exit without promising anything
    * more.
    */
   readonly onFatal: (error: unknown) => void;
@@ -94,11 +94,11 @@ export class RaftDriver<State = ControlState, Input = Command> {
   #tickedAtMs: Millis = 0;
   #withinMs: Millis = 0;
   #activeAtMs: Millis = Number.NEGATIVE_INFINITY;
-  /** True if the core's tick was deferred until the upcoming quorum round. */
+  /** True if the Raft node's tick was deferred until the upcoming quorum round. */
   #isTickOwed = false;
   /** The time of the leader's last heartbeat, or null if a later event may have brought an election closer. */
   #ledAtMs: Millis | null = null;
-  /** Caches the core's status, which is read often. Cleared by anything that may change it. */
+  /** Caches the Raft node's status, which is read often. Cleared by anything that may change it. */
   #status: Status | null = null;
   /** The first entry that is not known to be committed, and since when it has been the first. */
   #uncommitted: { readonly index: LogIndex; readonly sinceMs: Millis } | null = null;
@@ -119,7 +119,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
   }
 
   /** For invariant checks. All input must go through the driver. */
-  get core(): RaftNode {
+  get raft(): RaftNode {
     return this.#options.node;
   }
 
@@ -218,7 +218,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
 
   reportUnreachable(peer: NodeId): void {
     this.#input((now) => {
-      // Update the core's clock first: reportUnreachable has no time argument, but starts a short election timer.
+      // Update the Raft node's clock first: reportUnreachable has no time argument, but starts a short election timer.
       this.#options.node.tick(now);
       this.#options.node.reportUnreachable(peer);
     });
@@ -234,7 +234,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
 
   /** Proposes on this node, which must be the leader; resolves when the entry is applied or known to be lost. */
   propose(input: Input): Promise<Outcome> {
-    // Encode before calling the core, so that a malformed command fails the request and not this agent.
+    // Encode before calling the Raft node, so that a malformed command fails the request and not this agent.
     const data = this.#encode(input);
     if ("ok" in data) return Promise.resolve(data);
     const refusal = this.refusalOf(input);
@@ -286,7 +286,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
     });
   }
 
-  /** Feeds the core an input that may cause more work soon, and returns to the active tick interval. */
+  /** Feeds the Raft node an input that may cause more work soon, and returns to the active tick interval. */
   #input(apply: (now: number) => void): void {
     this.#ledAtMs = null;
     this.#routine(apply);
@@ -300,7 +300,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
     this.#ticker.within(this.#tickIntervalMs);
   }
 
-  /** Feeds the core a routine input without moving the next tick. */
+  /** Feeds the Raft node a routine input without moving the next tick. */
   #routine(apply: (now: number) => void): void {
     if (this.#stopped) return;
     this.#status = null;

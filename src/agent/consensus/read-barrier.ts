@@ -49,7 +49,7 @@ export class ReadBarrier {
   }
 
   /**
-   * Records a confirmed read. Before the first `renew`, any read counts, however late, because the Raft core confirms
+   * Records a confirmed read. Before the first `renew`, any read counts, however late, because the Raft node confirms
    * only reads that this process requested.
    * @returns true if the agent caught up with this call
    */

@@ -59,7 +59,7 @@ export function acceptPeer(
   if (member !== undefined && member.name !== peer.name) {
     return { ok: false, why: `member ${peer.id} is ${member.name}, not ${peer.name}` };
   }
-  // An unknown peer may still be a member, because this node may be behind. The Raft core handles such peers safely.
+  // An unknown peer may still be a member, because this node may be behind. The Raft node handles such peers safely.
   if (member === undefined || member.incarnation === peer.incarnation) return { ok: true };
   return {
     ok: false,

@@ -57,7 +57,7 @@ export class LocalChecks {
     const hooks = server?.hooks() ?? mapHooks(({ setting }) => values.get(setting) ?? "");
     const parse = (key: string, input: string | null, check: Check) => () => this.#parse(key, input, reparse, check);
     const checks: ReadonlyArray<readonly [CheckName, Check]> = [
-      ["configuration", parse("core", fingerprint, () => checkConfigurationSyntax(installation, settings))],
+      ["configuration", parse("configuration", fingerprint, () => checkConfigurationSyntax(installation, settings))],
       ["restart", async () => [...startup.checkMembership(settings), ...startup.checkCombinations(values)]],
       ["restart", async () => startup.checkLibraries(installation, values, await this.#findLibdir())],
       ["restart", () => startup.checkPrograms(installation, values)],

@@ -1,4 +1,4 @@
-// @core
+// @common
 // @postgres 13 18 19
 // Restores from a repository that plain PostgreSQL and pgBackRest have filled.
 

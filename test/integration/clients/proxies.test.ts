@@ -1,5 +1,5 @@
 // The primary and read addresses of `pg_replica proxy setup`.
-// @core
+// @common
 // @postgres installed
 
 import assert from "node:assert/strict";

@@ -1,5 +1,5 @@
 // In asynchronous mode, the primary's processes die while its host and its disk are fine.
-// @core
+// @common
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import pg from "pg";

@@ -1,5 +1,5 @@
 // Data loss in asynchronous mode is estimated at the failover, and reported exactly when the old primary returns.
-// @core
+// @common
 
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";

@@ -1,5 +1,5 @@
 // Network partitions between running nodes, with a client on every host and one outside. Uses network namespaces.
-// @core
+// @common
 // @long
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

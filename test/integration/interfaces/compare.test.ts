@@ -1,5 +1,5 @@
 // `pg_replica compare` on a secured cluster: no false alarm under load, and each kind of difference is found and remembered.
-// @core
+// @common
 // @postgres 13 15 18
 
 import "../../support/features.js";

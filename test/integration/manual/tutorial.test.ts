@@ -1,6 +1,6 @@
 // Types the commands of docs/tutorial.md into terminals on four machines, and checks the output that it shows.
 // PG_REPLICA_TRANSCRIPT=1 logs the whole output, from which to update the page.
-// @core
+// @common
 // @postgres installed
 // @long
 

@@ -1,5 +1,5 @@
 // The WAL that a rejoin discards is kept.
-// @core
+// @common
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";

@@ -1,5 +1,5 @@
 // A standby returns after the primary has removed the WAL that it needs.
-// @core
+// @common
 
 import assert from "node:assert/strict";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";

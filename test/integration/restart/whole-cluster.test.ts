@@ -1,5 +1,5 @@
 // The whole cluster is stopped, cleanly or by a power failure, and started in different orders.
-// @core
+// @common
 // @long
 
 import assert from "node:assert/strict";

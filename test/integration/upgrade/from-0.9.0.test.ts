@@ -1,6 +1,6 @@
 // A rolling upgrade from release 0.9.0 on a cluster with TLS, with failovers between the releases. The old release sets up two
 // proxies. One is upgraded before the nodes, and the other after them.
-// @core
+// @common
 // @postgres installed
 // @long
 

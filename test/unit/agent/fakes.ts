@@ -149,7 +149,7 @@ export interface TestDriver {
   applied: number;
 }
 
-/** A real driver over the real core and a log in memory; time is real, and short. */
+/** A real driver over the real Raft node and a log in memory; time is real, and short. */
 export function testDriver(
   id: NodeId,
   config: Configuration,

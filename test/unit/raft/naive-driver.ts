@@ -1,6 +1,6 @@
 /**
- * A cluster driven by nothing but the documented surface of the core, as an independent tool would: no optional field,
- * compact(upTo) without data, configuration entries left to the core, state that is written and read back as given.
+ * A cluster driven by nothing but the documented surface of the Raft node, as an independent tool would: no optional field,
+ * compact(upTo) without data, configuration entries left to the Raft node, state that is written and read back as given.
  */
 import assert from "node:assert/strict";
 import {
@@ -78,7 +78,7 @@ export class NaiveCluster {
     this.run(500);
   }
 
-  /** Keeps what was applied; the snapshot is whatever the core makes of it. */
+  /** Keeps what was applied; the snapshot is whatever the Raft node makes of it. */
   compact(id: number): void {
     const machine = this.#machine(id);
     const { applied } = this.node(id).status();

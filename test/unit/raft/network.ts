@@ -1,4 +1,4 @@
-/** A deterministic network of raft nodes in memory, with a disk each, for the tests of the core. */
+/** A deterministic network of raft nodes in memory, with a disk each, for the tests of src/raft. */
 import assert from "node:assert/strict";
 import type {
   Configuration,

@@ -1,4 +1,4 @@
-/** Random schedules against the core with the safety properties of the paper (figure 3) checked throughout. */
+/** Random schedules against Raft nodes, with the safety properties of the paper (figure 3) checked throughout. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ConfChange, Entry, Message } from "../../../src/raft/index.js";

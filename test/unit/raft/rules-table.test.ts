@@ -68,7 +68,7 @@ test("every test of a rule exists, or the row says why there is none", () => {
   }
 });
 
-test("R29, R63: the Raft core is synchronous and uses no clock, timer or randomness of its own", () => {
+test("R29, R63: the Raft node is synchronous and uses no clock, timer or randomness of its own", () => {
   const forbidden =
     /\b(Date|performance|process|setTimeout|setInterval|setImmediate|queueMicrotask|Promise|async|await|Intl|structuredClone)\b|Math\.(random|sin|exp)|\.sort\(\)/;
   for (const file of readdirSync(join(root, "src", "raft"))) {

@@ -1,4 +1,4 @@
-/** Rules of docs/internals/raft-rules.md that no other test of the core pins alone. */
+/** Rules of docs/internals/raft-rules.md that no other test of src/raft pins alone. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ConfChange, Entry, Message, PersistentState } from "../../../src/raft/index.js";

@@ -1,4 +1,4 @@
-/** The surface that independent tools drive the core with: names, shapes and results. Additions must be optional. */
+/** The surface that independent tools drive the Raft node with: names, shapes and results. Additions must be optional. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type {

@@ -25,7 +25,7 @@ test("the first run of a file is whole, and the others are repeats", () => {
 });
 
 test("an invalid line is refused with the name of its file", () => {
-  for (const line of ["@postgres 12", "@postgres", "@tier slow", "@long 3", "@core 1", "@quick"]) {
+  for (const line of ["@postgres 12", "@postgres", "@tier slow", "@long 3", "@common 1", "@quick"]) {
     assert.throws(() => runs(file, `// ${line}`), /x\.test\.ts: invalid line/, line);
   }
 });
@@ -35,13 +35,13 @@ test("each supported version runs at least ten of the integration test files", (
   for (const major of majors) assert(jobs.filter((job) => job.major === major).length >= 10, `PostgreSQL ${major}`);
 });
 
-test("the core has the quick tier, and the first run of a marked file or of one with single servers", () => {
-  const core = (path: string, source: string) => jobsOf(path, source, 15).map(({ isCore }) => isCore);
-  assert.deepEqual(core(file, "// @postgres 13 18"), [false, false]);
-  assert.deepEqual(core(file, "// @core\n// @postgres 13 18"), [true, false]);
-  assert.deepEqual(core(file, "// @tier quick\n// @postgres 13"), [true, false]);
-  assert.deepEqual(core("test/integration/prepare/x.test.ts", "// @postgres 13 18"), [true, false]);
-  assert.deepEqual(core("test/unit/x.test.ts", "// @tier release"), [false]);
+test("the common part has the quick tier, and the first run of a marked file or of one with single servers", () => {
+  const common = (path: string, source: string) => jobsOf(path, source, 15).map(({ isCommon }) => isCommon);
+  assert.deepEqual(common(file, "// @postgres 13 18"), [false, false]);
+  assert.deepEqual(common(file, "// @common\n// @postgres 13 18"), [true, false]);
+  assert.deepEqual(common(file, "// @tier quick\n// @postgres 13"), [true, false]);
+  assert.deepEqual(common("test/integration/prepare/x.test.ts", "// @postgres 13 18"), [true, false]);
+  assert.deepEqual(common("test/unit/x.test.ts", "// @tier release"), [false]);
 });
 
 test("a skip is expected if the list has the test, or if its file also runs on the version that it needs", () => {

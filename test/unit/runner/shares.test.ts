@@ -11,7 +11,7 @@ import { keepAffected, readSuite } from "../../runner/select.js";
 import { dealShares } from "../../runner/shares.js";
 
 /** Together they fill the time that docs/contributing/testing.md states. Do not raise them. */
-const mostSeconds = { core: 1850, share: 1900 };
+const mostSeconds = { common: 1850, share: 1900 };
 
 const suite = readSuite(15);
 const shares = sharesOf(suite);
@@ -21,21 +21,21 @@ const list = (...options: string[]) =>
     .trim()
     .split("\n");
 
-test("the quick tier, the rest of the core and the shares together contain every run once", () => {
-  const parts = [["--core"], ...Object.keys(readShares()).map((share) => ["--share", share])];
+test("the quick tier, the rest of the common part and the shares together contain every run once", () => {
+  const parts = [["--common"], ...Object.keys(readShares()).map((share) => ["--share", share])];
   const runs = [...list("--tier", "quick"), ...parts.flatMap((part) => list("--tier", "release", ...part))];
   assert.deepEqual(runs.sort(), list().sort());
 });
 
-test(".ci/share names a share, which runs together with the core", () => {
+test(".ci/share names a share, which runs together with the common part", () => {
   const share = readFileSync(".ci/share", "utf8").trim();
-  const parts = list("--core", "--share", share).map((line) => /core|share \d+/.exec(line)?.[0]);
-  assert.deepEqual([...new Set(parts)].sort(), ["core", `share ${share}`]);
+  const parts = list("--common", "--share", share).map((line) => /common|share \d+/.exec(line)?.[0]);
+  assert.deepEqual([...new Set(parts)].sort(), ["common", `share ${share}`]);
 });
 
-test("the workflow runs the core and every share", () => {
+test("the workflow runs the common part and every share", () => {
   const { jobs } = parse(readFileSync(".github/workflows/release.yml", "utf8"));
-  assert.deepEqual(jobs.test.strategy.matrix.part, ["core", ...Object.keys(readShares()).map((n) => `share ${n}`)]);
+  assert.deepEqual(jobs.test.strategy.matrix.part, ["common", ...Object.keys(readShares()).map((n) => `share ${n}`)]);
 });
 
 test("a share that does not exist is refused", () => {
@@ -44,7 +44,7 @@ test("a share that does not exist is refused", () => {
   assert.match(stderr, /--share/);
 });
 
-test("every integration test has a recorded time, and every run outside the core a recorded share", () => {
+test("every integration test has a recorded time, and every run outside the common part a recorded share", () => {
   const hint = "run npm run tests -- --record-costs FILE for each new or changed file";
   const recorded = readSeconds();
   const unmeasured = suite.filter((job) => job.major !== null && recorded[nameOf(job)] === undefined);
@@ -53,14 +53,14 @@ test("every integration test has a recorded time, and every run outside the core
   assert.deepEqual(listed.sort(), shares.flat().map(nameOf).sort(), hint);
 });
 
-test("the core and each share stay within their CPU time", () => {
+test("the common part and each share stay within their CPU time", () => {
   const secondsOf = recordedSeconds();
   const expectWithin = (what: string, jobs: Job[], most: number) => {
     const seconds = jobs.reduce((sum, job) => sum + secondsOf(nameOf(job)), 0);
     assert(seconds <= most, `${what} takes ${seconds} s, and may take ${most}; move or delete a test, or add a share`);
   };
-  const core = suite.filter(({ isCore }) => isCore);
-  expectWithin("the core", core, mostSeconds.core);
+  const common = suite.filter(({ isCommon }) => isCommon);
+  expectWithin("the common part", common, mostSeconds.common);
   for (const [index, jobs] of shares.entries()) expectWithin(`share ${index + 1}`, jobs, mostSeconds.share);
 });
 
@@ -76,9 +76,9 @@ test("each share samples every version, and every folder that has enough runs", 
   assert.deepEqual(missing, []);
 });
 
-test("the core has the upgrade from the previous release, and from no other", () => {
+test("the common part has the upgrade from the previous release, and from no other", () => {
   const [, previous] = readFileSync("CHANGELOG.md", "utf8").match(/(?<=^## )[\d.]+/gm) ?? [];
-  const upgrades = suite.filter(({ file, isCore }) => isCore && file.includes("/upgrade/from-"));
+  const upgrades = suite.filter(({ file, isCommon }) => isCommon && file.includes("/upgrade/from-"));
   assert.deepEqual(upgrades.map(nameOf), [`test/integration/upgrade/from-${previous}.test.ts`]);
 });
 
@@ -87,8 +87,8 @@ const deal = (sources: Record<string, string>, listed: string[][], seconds: Reco
   return dealShares(jobs, listed, (name) => seconds[name] ?? 1).map((share) => share.map(nameOf));
 };
 
-test("a listed run keeps its share, unless it is gone or has entered the core", () => {
-  const sources = { "x/a": "", "x/b": "", "x/c": "// @core", "x/new": "" };
+test("a listed run keeps its share, unless it is gone or has entered the common part", () => {
+  const sources = { "x/a": "", "x/b": "", "x/c": "// @common", "x/new": "" };
   assert.deepEqual(
     deal(sources, [
       ["x/a", "x/b"],

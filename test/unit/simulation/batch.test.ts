@@ -1,5 +1,5 @@
 // A fixed batch of general schedules for each stack.
-// @core
+// @common
 // @tier release
 // @long
 import assert from "node:assert/strict";

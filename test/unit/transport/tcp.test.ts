@@ -320,7 +320,7 @@ it("an active peer is pinged occasionally, and a silent one on every tick", asyn
   }
 });
 
-it("a malformed frame of a member closes its link with a reason and never reaches the core", async (t) => {
+it("a malformed frame of a member closes its link with a reason and never reaches the Raft node", async (t) => {
   const bad: ReadonlyArray<readonly [object, RegExp]> = [
     [{ t: "raft", message: { type: "Heartbeat", from: 3, to: 1, term: 1, commit: 0, round: 1 } }, /from 3 to 1/],
     [{ t: "raft", message: { type: "Heartbeat", from: 2, to: 1, term: -1, commit: 0, round: 1 } }, /malformed Raft/],

@@ -5,7 +5,7 @@ import { RaftChecker } from "../../../../../simulation/checks/raft/checker.js";
 import { Marks } from "../../../../../simulation/engine/marks.js";
 import { Violation } from "../../../../../simulation/engine/violation.js";
 import { Disk } from "../../../../../simulation/world/disk/disk.js";
-import { CoreView } from "../../../../../simulation/world/machines/core-view.js";
+import { RaftView } from "../../../../../simulation/world/machines/raft-view.js";
 import type { Configuration, Entry, Message, NodeId, Ready } from "../../../../../src/raft/types.js";
 
 const config: Configuration = {
@@ -35,9 +35,9 @@ class Bench {
     return this.disks[id] as Disk;
   }
 
-  at(facts: Partial<CoreView>): CoreView {
+  at(facts: Partial<RaftView>): RaftView {
     const usual = { term: 1, commit: 1, applied: 1, firstIndex: 2, lastIndex: 1, lastTerm: 1, config };
-    return Object.assign(new CoreView(), usual, facts);
+    return Object.assign(new RaftView(), usual, facts);
   }
 
   store(id: NodeId, entries: readonly Entry[], term = 2, vote: NodeId = 1): void {
@@ -53,7 +53,7 @@ class Bench {
     this.checker.observe(1, this.leading({}));
   }
 
-  leading(facts: Partial<CoreView>): CoreView {
+  leading(facts: Partial<RaftView>): RaftView {
     return this.at({ role: "leader", term: 2, vote: 1, lastIndex: 2, lastTerm: 2, ...facts });
   }
 

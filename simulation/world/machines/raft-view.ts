@@ -1,8 +1,8 @@
-/** The fields of a core that are checked after every event, read without the deep copy that `status()` makes. */
+/** The fields of a Raft node that are checked after every event, read without the deep copy that `status()` makes. */
 import { peek } from "../../../src/raft/node.js";
 import type { Configuration, LogIndex, NodeId, RaftNode, Role, Term } from "../../../src/raft/types.js";
 
-export class CoreView {
+export class RaftView {
   role: Role = "follower";
   term: Term = 0;
   vote: NodeId | 0 = 0;
@@ -20,10 +20,10 @@ export class CoreView {
     return this.configIndex > index;
   }
 
-  take(core: RaftNode): void {
-    const state = peek(core);
-    const log = state === null ? { ...core.status(), configIndex: 0 } : state.log;
-    const { role, term, vote } = state ?? core.status();
+  take(raft: RaftNode): void {
+    const state = peek(raft);
+    const log = state === null ? { ...raft.status(), configIndex: 0 } : state.log;
+    const { role, term, vote } = state ?? raft.status();
     this.role = role;
     this.term = term;
     this.vote = vote;
