@@ -90,7 +90,7 @@ mask_brin(Page page, BlockNumber block)
 	return !BRIN_IS_REGULAR_PAGE(page) || !PageIsEmpty(page);
 }
 
-/* src/features/compare/process/queries.ts has the same list. */
+/* src/features/compare/adapters/queries.ts has the same list. */
 static const struct
 {
 	Oid			handler;

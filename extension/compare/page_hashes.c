@@ -1,6 +1,6 @@
 /*
  * page_hashes.c
- *		Hashes a relation's pages for "pg_replica compare" (src/features/compare/process/reader.ts).
+ *		Hashes a relation's pages for "pg_replica compare" (src/features/compare/adapters/reader.ts).
  *
  * It works on private copies, so it sets no hint bits and prunes nothing. Either would make a primary log the page, and replay
  * would then overwrite the copies that are about to be compared.

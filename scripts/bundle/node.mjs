@@ -11,7 +11,7 @@ const agentEntry = "src/app/agent-main.ts";
 /** The parts of the features that each program never loads, as their `import()` names them. */
 const unusedParts = {
   [agentEntry]: /^\.\/(cli|tasks)\//,
-  "src/app/tasks-main.ts": /^\.\/(cli\/|http\/|process\/|running\.js)/,
+  "src/app/tasks-main.ts": /^\.\/(cli\/|http\/|adapters\/|running\.js)/,
 };
 
 const leaveOut = (filter) => ({

@@ -4,7 +4,7 @@ import { bundleAgent } from "../bundle/node.mjs";
 /** Paths that belong to the command or to a task. */
 const excluded = [
   /^src\/(cli|page)\//,
-  /^src\/agent\/process\/tasks\/(?!(child|features|protocol)\.ts)/,
+  /^src\/agent\/adapters\/tasks\/(?!(child|features|protocol)\.ts)/,
   /^src\/features\/\w+\/(cli|tasks)\//,
   /^src\/postgres\/bootstrap\/(clone|init)\.ts/,
   /^src\/postgres\/generation\/(binaries|swap)\.ts/,

@@ -27,8 +27,8 @@ const purePackages = new Set(["ipaddr.js", "valibot"]);
 const featureParts = {
   state: "control",
   agent: "agent",
-  process: "agent/process",
-  tasks: "agent/process",
+  adapters: "agent/adapters",
+  tasks: "agent/adapters",
   http: "http",
   cli: "cli",
 };
@@ -59,7 +59,7 @@ function featureProblem(file, path) {
 }
 
 /** The agent's entry points and adapters. The rest of the agent runs in the simulator and must use its `Environment`. */
-const isAdapter = (path) => asCore(path).startsWith("agent/process/");
+const isAdapter = (path) => asCore(path).startsWith("agent/adapters/");
 
 /** The only values that the rest of the agent may import from layers that do I/O. */
 const pureImports = new Set([

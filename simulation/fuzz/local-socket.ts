@@ -1,7 +1,7 @@
 /** What a local user may write into the agent's socket: one answer of one line, and a command only when one was asked for. */
 
+import { LocalSocket } from "../../src/agent/adapters/local-socket.js";
 import { CommandError } from "../../src/agent/errors.js";
-import { LocalSocket } from "../../src/agent/process/local-socket.js";
 import type { Random } from "../engine/random.js";
 import { exchange } from "./memory-socket.js";
 import { damageBytes, damageJson } from "./mutations.js";

@@ -1,6 +1,6 @@
 /** For each state without writes, and each remedy that `doctor` names for it, a scenario applies that remedy alone. */
-import { diagnose } from "../../src/control/api/diagnosis.js";
-import { type Outage, outageOf } from "../../src/control/api/way-out.js";
+import { diagnose } from "../../src/control/diagnosis/diagnosis.js";
+import { type Outage, outageOf } from "../../src/control/diagnosis/way-out.js";
 import type { QuorumPolicy } from "../../src/control/state/policy.js";
 import { stopForRestore } from "./generations.js";
 import { leaveBehind } from "./lag.js";

@@ -1,5 +1,5 @@
 /** Reads the advice of `doctor` as an operator does. */
-import type { Diagnosis } from "../../src/control/api/diagnosis.js";
+import type { Diagnosis } from "../../src/control/diagnosis/diagnosis.js";
 
 const phrases =
   /"pg_replica (?<command>[^"]+)"|(?:bring back |Start the missing nodes \()(?<start>\w+(?:, \w+)*)|make (?<untag>\w+) eligible|delay to 0 on (?<undelay>\w+)|server log on (?<repair>\w+)/g;

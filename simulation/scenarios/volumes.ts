@@ -1,5 +1,5 @@
 /** Volumes that are slow or hang, under the default settings. */
-import { describeOutlook } from "../../src/control/api/outlook.js";
+import { describeOutlook } from "../../src/control/diagnosis/outlook.js";
 import { tokensEqual } from "../../src/control/values/token.js";
 import type { AgentHost } from "../world/agent/host.js";
 import { serverVolumes, tableVolumes, type VolumeKind, volumeKinds } from "../world/postgres/volumes.js";

@@ -3,7 +3,7 @@
  * Invariants are checked after every event, and the first violation ends the schedule.
  */
 
-import { suspendFailedPart } from "../../src/agent/process/part-scope.js";
+import { suspendFailedPart } from "../../src/agent/adapters/part-scope.js";
 import type { Snapshot } from "../../src/raft/types.js";
 import { RaftChecker } from "../checks/raft/checker.js";
 import { RaftRecovery } from "../checks/raft/recovery.js";

@@ -78,7 +78,7 @@ export const liveness: readonly Mutant[] = [
       "doctor-ignores-links-between-standbys",
       "invariant doctor-is-right",
       "Doctor counts the votes of nodes that cannot reach each other.",
-      "src/control/api/outlook.js",
+      "src/control/diagnosis/outlook.js",
       { "linkedGroups(working)": "[working]" },
     ),
   ),

@@ -30,16 +30,16 @@ const under = (swaps: Partial<SwapKnobs>) => ({
 });
 const swapping = under({ swapEvery: 2 });
 const lagging = { dataPartitionEveryMs: leaseMs / 2, dataPartitionForMs: 3 * leaseMs };
-const upstream = "src/control/standby/upstream.js";
-const offer = "src/control/standby/offer.js";
-const apply = "src/control/standby/apply.js";
+const upstream = "src/control/standby-cluster/upstream.js";
+const offer = "src/control/standby-cluster/offer.js";
+const apply = "src/control/standby-cluster/apply.js";
 
 export const standby: readonly Mutant[] = [
   bug(
     "standby-follows-rollback",
     "16",
     "Any loss of WAL in the upstream counts as a failover.",
-    "src/control/standby/consent.js",
+    "src/control/standby-cluster/consent.js",
     { ".some(isLostBy)": ".length" },
     under({ remoteRollbackEvery: 2 }),
   ),
@@ -81,7 +81,7 @@ export const standby: readonly Mutant[] = [
       "standby-vouches-alone",
       "16",
       "A node confirms its cluster's offer without asking a majority.",
-      "src/agent/standby/role-report.js",
+      "src/agent/standby-cluster/role-report.js",
       { "context.confirmState?.()": "true" },
     ),
   ),
@@ -122,7 +122,7 @@ export const standby: readonly Mutant[] = [
     "standby-trusts-foreign-marker",
     "16",
     "The upstream's marker is compared with this cluster's tokens.",
-    "src/control/standby/origin.js",
+    "src/control/standby-cluster/origin.js",
     { "if (standby !== undefined) return null;": "" },
     under({ remoteFailoverEvery: 2 }),
   ),
@@ -142,7 +142,7 @@ export const standby: readonly Mutant[] = [
       "standby-successor-on-later-timeline",
       "16",
       "Any node that seems to be past the upstream's last WAL can succeed the first primary.",
-      "src/control/standby/origin.js",
+      "src/control/standby-cluster/origin.js",
       { "!wasChosen(state, id)": "false" },
     ),
   ),
@@ -152,7 +152,7 @@ export const standby: readonly Mutant[] = [
       "standby-successor-not-compared",
       "16",
       "A node counts as having the upstream's last WAL because it has the same timeline number and LSN.",
-      "src/control/standby/origin.js",
+      "src/control/standby-cluster/origin.js",
       { "compareTokens(pointedAt, lastStandbyToken(origin, history)) < 0": "false" },
     ),
   ),
@@ -162,7 +162,7 @@ export const standby: readonly Mutant[] = [
       "standby-trusts-timeline-numbers",
       "16",
       "Timelines with the same number and switch point count as the same.",
-      "src/agent/standby/compare.js",
+      "src/agent/standby-cluster/compare.js",
       { "(await access.hasSameWal(own, source, point)) !== false": "true" },
     ),
   ),

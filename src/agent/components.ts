@@ -1,7 +1,7 @@
 /** The components of a running node, and how they are connected. */
 
-import { bracketed } from "../control/api/view.js";
 import type { AgentConfig } from "../control/config/agent-config.js";
+import { bracketed } from "../control/diagnosis/view.js";
 import { leaseTimings, maxRoundTripMs } from "../control/failover/lease.js";
 import { isMissed } from "../control/membership/missed.js";
 import type { HeardGossip } from "../control/peers/heard.js";

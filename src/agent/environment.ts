@@ -14,7 +14,7 @@ import type { NodeView } from "../control/view/node-view.js";
 import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import type { RejoinNote } from "../postgres/prepare/index.js";
-import type { ArchiveRequest, ArchiveState } from "../postgres/standby/types.js";
+import type { ArchiveRequest, ArchiveState } from "../postgres/standby-cluster/types.js";
 import type { LocalServer, RestartProbes } from "../postgres/types.js";
 import type { ArchiveLeftovers } from "../postgres/wal/leftover-wal.js";
 import type { ReceivedWal, WalEnd } from "../postgres/wal/wal-end.js";

@@ -1,6 +1,6 @@
 /** What a node reports about itself: its view for users, and its gossip for peers. `view.ts` gives both their form. */
 
-import { electionFacts, type ViewWithFacts } from "../control/api/rehearsal.js";
+import { electionFacts, type ViewWithFacts } from "../control/diagnosis/rehearsal.js";
 import { currentHolder } from "../control/state/queries.js";
 import { staleFacts } from "../control/values/node-facts.js";
 import type { NodeView } from "../control/view/node-view.js";

@@ -16,7 +16,7 @@ import type { LoopLag } from "./runtime/loop-lag.js";
 import { modeOf } from "./runtime/mode.js";
 import type { ReadinessOptions } from "./server/readiness.js";
 import type { ServerStatus } from "./server/status.js";
-import { archiveRequest } from "./standby/archive.js";
+import { archiveRequest } from "./standby-cluster/archive.js";
 
 type RoundTrip = (id: NodeId) => number | null;
 type Reporter = { readonly findings: readonly Finding[] };

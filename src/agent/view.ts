@@ -1,7 +1,7 @@
 /** Builds the status for users (`NodeView`) and for peers (`Gossip`) from the agent's components. Pure. */
 
-import { memberViews, primaryPosition } from "../control/api/view.js";
 import type { AgentConfig } from "../control/config/agent-config.js";
+import { memberViews, primaryPosition } from "../control/diagnosis/view.js";
 import { lagLimits } from "../control/failover/lag.js";
 import { mayHaveDiverged, mayHoldOwnCommits } from "../control/failover/lineage/divergence.js";
 import type { Branch } from "../control/failover/lineage/lineage.js";
@@ -25,7 +25,7 @@ import type { ServerObservation } from "../postgres/observation.js";
 import type { SlotsFound } from "../postgres/replication/logical-slots.js";
 import type { NodeId, Status } from "../raft/types.js";
 import { modeOf } from "./runtime/mode.js";
-import { standbyClusterView } from "./standby/view.js";
+import { standbyClusterView } from "./standby-cluster/view.js";
 
 /** Set by the bundle from package.json. */
 export const agentVersion: string = (globalThis as { PG_REPLICA_VERSION?: string }).PG_REPLICA_VERSION ?? "development";

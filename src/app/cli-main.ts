@@ -1,6 +1,6 @@
 /** The entry point of pg_replica. The server runs the `agent` command, and operators run the others. */
 
-import { taskWord } from "../agent/process/tasks/protocol.js";
+import { taskWord } from "../agent/adapters/tasks/protocol.js";
 
 async function runCommand(): Promise<void> {
   const { realTerminal } = await import("../cli/output/terminal.js");

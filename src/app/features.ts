@@ -1,8 +1,8 @@
 /** The list of optional features. Nothing else outside src/features imports one. */
 
+import { featureAdapters } from "../agent/adapters/features.js";
+import { taskFeatures } from "../agent/adapters/tasks/features.js";
 import { agentFeatures } from "../agent/features.js";
-import { featureAdapters } from "../agent/process/features.js";
-import { taskFeatures } from "../agent/process/tasks/features.js";
 import { stateFeatures } from "../control/features.js";
 import { featureSections } from "../control/state/config.js";
 import { featureOperations } from "../control/state/operations/kinds.js";

@@ -1,7 +1,7 @@
 /** The entry point of a task's process, in agent/tasks.cjs and in the complete program. */
 
-import { serveTask } from "../agent/process/tasks/serve.js";
-import { loadTasks } from "../agent/process/tasks/table.js";
+import { serveTask } from "../agent/adapters/tasks/serve.js";
+import { loadTasks } from "../agent/adapters/tasks/table.js";
 import { joinFeatures } from "./features.js";
 
 joinFeatures();

@@ -2,10 +2,10 @@
 
 import type { Colors } from "picocolors/types.js";
 import { historyRow } from "../agent/commands/history-row.js";
-import { type Diagnosis, diagnose } from "../control/api/diagnosis.js";
-import { describeOutlook, failoverOutlook } from "../control/api/outlook.js";
-import { describeUnfinishedSwitchover } from "../control/api/switchover-timeline.js";
-import { bracketed } from "../control/api/view.js";
+import { type Diagnosis, diagnose } from "../control/diagnosis/diagnosis.js";
+import { describeOutlook, failoverOutlook } from "../control/diagnosis/outlook.js";
+import { describeUnfinishedSwitchover } from "../control/diagnosis/switchover-timeline.js";
+import { bracketed } from "../control/diagnosis/view.js";
 import { isAboutSlowPrimary } from "../control/server/speed.js";
 import type { MemberView, NodeView } from "../control/view/node-view.js";
 import { withAlignedPositions } from "../control/view/positions.js";

@@ -44,7 +44,7 @@ export interface StateFeature {
   view?(state: ControlState, gossip: HeardGossip, wallMs: Millis): Partial<NodeView>;
   /** About the cluster as a whole. */
   findings?(view: NodeView): Finding[];
-  /** Returns the one of `all` that explains `finding`, as the rules in api/causes.ts do. */
+  /** Returns the one of `all` that explains `finding`, as the rules in diagnosis/causes.ts do. */
   causeOf?(finding: PlacedFinding, all: readonly PlacedFinding[], view: NodeView): PlacedFinding | undefined;
   /** True if nodes can be cloned from the source "repository". */
   hasRepository?(view: NodeView): boolean;

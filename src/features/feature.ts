@@ -1,9 +1,9 @@
 /** The parts of an optional feature. Each fills one of the core's seams; see docs/contributing/features.md. */
 
 import type * as v from "valibot";
+import type { FeatureAdapter } from "../agent/adapters/features.js";
+import type { FeatureTasks } from "../agent/adapters/tasks/features.js";
 import type { AgentFeature } from "../agent/features.js";
-import type { FeatureAdapter } from "../agent/process/features.js";
-import type { FeatureTasks } from "../agent/process/tasks/features.js";
 import type { CliFeature } from "../cli/features.js";
 import type { SetupRestore } from "../cli/setup/restore.js";
 import type { StateFeature } from "../control/features.js";

@@ -7,8 +7,8 @@
 import Counter from "prom-client/lib/counter.js";
 import Gauge from "prom-client/lib/gauge.js";
 import Registry from "prom-client/lib/registry.js";
-import { diagnose } from "../control/api/diagnosis.js";
-import { failoverOutlook } from "../control/api/outlook.js";
+import { diagnose } from "../control/diagnosis/diagnosis.js";
+import { failoverOutlook } from "../control/diagnosis/outlook.js";
 import type { ServerState } from "../control/peers/gossip.js";
 import type { Finding } from "../control/values/findings.js";
 import { recentlyLostTransactions } from "../control/view/losses.js";

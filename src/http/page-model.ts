@@ -1,8 +1,14 @@
 /** The compact, stable form of the view that the status page receives several times a second. */
 
-import { type Diagnosis, diagnose } from "../control/api/diagnosis.js";
-import { describeOutlook, failoverOutlook } from "../control/api/outlook.js";
-import { type DoctorVerdict, groupByCause, type Problem, verdictsOf, writesVerdict } from "../control/api/problems.js";
+import { type Diagnosis, diagnose } from "../control/diagnosis/diagnosis.js";
+import { describeOutlook, failoverOutlook } from "../control/diagnosis/outlook.js";
+import {
+  type DoctorVerdict,
+  groupByCause,
+  type Problem,
+  verdictsOf,
+  writesVerdict,
+} from "../control/diagnosis/problems.js";
 import type { HistoryEntry } from "../control/state/control-state.js";
 import { formatToken } from "../control/values/token.js";
 import type { MemberView, NodeView } from "../control/view/node-view.js";

@@ -1,5 +1,5 @@
 /** The replication slots and the archive, as the status page receives them. */
-import type { Diagnosis } from "../control/api/diagnosis.js";
+import type { Diagnosis } from "../control/diagnosis/diagnosis.js";
 import type { Lsn } from "../control/values/lsn.js";
 import { lsnDifference } from "../control/values/lsn.js";
 import type { NodeView } from "../control/view/node-view.js";

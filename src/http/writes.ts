@@ -5,7 +5,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
-import { describeUnfinishedSwitchover } from "../control/api/switchover-timeline.js";
+import { describeUnfinishedSwitchover } from "../control/diagnosis/switchover-timeline.js";
 import type { RestartRequest } from "../control/state/planned.js";
 import { parseDurationMs } from "../control/values/quantity.js";
 import type { NodeView } from "../control/view/node-view.js";

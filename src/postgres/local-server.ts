@@ -27,7 +27,7 @@ import { maintainSlots } from "./replication/slots.js";
 import { isFlushedBy, SyncListSetter } from "./replication/sync-standbys.js";
 import { createSlotAccess } from "./retention/slot-access.js";
 import { PromotionWatch, type ReplayEnd, StartupProcess } from "./server/startup-process.js";
-import { createUpstreamAccess } from "./standby/access.js";
+import { createUpstreamAccess } from "./standby-cluster/access.js";
 import type { LocalServer } from "./types.js";
 import { findTableVolumes } from "./volumes/table-volumes.js";
 import { endAbandonedRecord } from "./wal/abandoned-record.js";

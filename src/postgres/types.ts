@@ -17,7 +17,7 @@ import type { ExpectedMarker } from "./replication/marker-reader.js";
 import type { PledgeOptions, PledgeResult } from "./replication/pledge.js";
 import type { MemberSlots } from "./replication/slots.js";
 import type { SlotAccess } from "./retention/slot-access-types.js";
-import type { UpstreamAccess } from "./standby/types.js";
+import type { UpstreamAccess } from "./standby-cluster/types.js";
 import type { TestableVolume } from "./volumes/testable-volume.js";
 import type { ArchivedTimelines } from "./wal/archived-timelines.js";
 import type { Divergence } from "./wal/diverged-wal.js";

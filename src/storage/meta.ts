@@ -3,7 +3,7 @@
 import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
-import { enrollAgain } from "../control/api/exclusion.js";
+import { enrollAgain } from "../control/diagnosis/exclusion.js";
 import { describeIssues } from "../control/errors.js";
 import { decodeCheckedJson, readCheckedJson, writeCheckedJson } from "./checked-json.js";
 import { realDisk } from "./disk.js";

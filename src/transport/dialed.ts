@@ -1,6 +1,6 @@
 /** One connection that this node opens to a member: the connection attempt, the handshake and the pings. */
 import type { Socket } from "node:net";
-import { splitAddress } from "../control/api/view.js";
+import { splitAddress } from "../control/diagnosis/view.js";
 import type { NodeId } from "../raft/types.js";
 import { Connection, type Ending, transferMs } from "./connection.js";
 import { certifies, foreignKey, hasAcceptedKey, isAccepted, presented } from "./credentials.js";

@@ -8,7 +8,7 @@
 import type { Socket } from "node:net";
 import { connect, type TLSSocket } from "node:tls";
 import * as v from "valibot";
-import { splitAddress } from "../control/api/view.js";
+import { splitAddress } from "../control/diagnosis/view.js";
 import { Connection, describeEnding } from "./connection.js";
 import { dial } from "./dialing.js";
 import { errorCode, TransportError } from "./errors.js";

@@ -7,7 +7,7 @@
  * loses no message.
  */
 
-import { splitAddress } from "../control/api/view.js";
+import { splitAddress } from "../control/diagnosis/view.js";
 import { describeError } from "../control/errors.js";
 import { nextPauseMs } from "../control/values/backoff.js";
 import type { Message, NodeId } from "../raft/types.js";

@@ -4,7 +4,7 @@
  */
 import { isIP, type Server, type Socket } from "node:net";
 import { isDeepStrictEqual } from "node:util";
-import { splitAddress } from "../control/api/view.js";
+import { splitAddress } from "../control/diagnosis/view.js";
 import type { Message, NodeId } from "../raft/types.js";
 import { type Admission, ConnectionLimiter } from "./connection-limiter.js";
 import type { PeerCredentials } from "./credentials.js";

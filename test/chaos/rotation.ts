@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { credentialsDirectory, credentialFiles as files } from "../../src/agent/process/provisioning/files.js";
+import { credentialsDirectory, credentialFiles as files } from "../../src/agent/adapters/provisioning/files.js";
 import type { DemoCluster, DemoHost } from "../../src/cli/demo/demo-cluster.js";
 import { createAuthority, createRequest, generateKey, issueCertificate } from "../../src/transport/pki.js";
 import { account } from "../harness/installation.js";

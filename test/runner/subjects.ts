@@ -28,7 +28,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
   [/\/lease|silence/, "failover/agent failover/partition failover/minority failover/stall"],
   [/\/sites\//, "sites/sites sites/tags"],
   [
-    /\/standby\/|standby-leader|failover\/tracker|commands\/standby/,
+    /\/standby-cluster\/|standby-leader|failover\/tracker|commands\/standby/,
     "sites/standby-cluster sites/standby-failover sites/standby-sources sites/plain-upstream setup/standby-cluster",
   ],
   [
@@ -117,7 +117,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
   [/address-watch|host-addresses|\/vip$/, "clients/virtual-ip"],
   [/^src\/http\//, "interfaces/surfaces clients/patroni-tools clients/routing security/tls"],
   [
-    /^src\/(cli\/inspect|control\/(api|view)|postgres\/checks)\/|readiness/,
+    /^src\/(cli\/inspect|control\/(diagnosis|view)|postgres\/checks)\/|readiness/,
     "interfaces/doctor interfaces/surfaces chaos/doctor security/planted-secrets manual/procedures",
   ],
   [/^src\/cli\/patroni\//, "manual/patroni-migration"],
@@ -125,7 +125,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
   [/^src\/cli\/leave\//, "setup/leave"],
   [/^src\/cli\/(setup|copy)\//, "setup/setup manual/tutorial manual/procedures setup packaging/installation"],
   [
-    /^src\/cli\/node\/|^src\/agent\/process\//,
+    /^src\/cli\/node\/|^src\/agent\/adapters\//,
     "bad-input/options bad-input/files membership/adopt setup/setup bad-input",
   ],
   [

@@ -4,7 +4,7 @@ import { constants, readFileSync } from "node:fs";
 import { appendFile, open } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
-import type { ViewWithFacts } from "../../src/control/api/rehearsal.js";
+import type { ViewWithFacts } from "../../src/control/diagnosis/rehearsal.js";
 import type { Gossip } from "../../src/control/peers/gossip.js";
 import { titleOf } from "../../src/postgres/os/processes.js";
 import { childPids } from "../harness/server.js";

@@ -1,6 +1,6 @@
 /** An operator who swaps the roles of the two clusters, and the faults of the other site. */
 import { CommandError } from "../../../src/agent/errors.js";
-import type { ClusterRole } from "../../../src/control/standby/upstream.js";
+import type { ClusterRole } from "../../../src/control/standby-cluster/upstream.js";
 import { isElectable } from "../../../src/control/state/queries.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { Cluster } from "../../world/cluster/cluster.js";

@@ -1,6 +1,6 @@
 /** Runs the code of `pg_replica doctor` against a simulated agent. */
 import { examine } from "../../../src/agent/commands/examination.js";
-import { failoverOutlook, type Outlook } from "../../../src/control/api/outlook.js";
+import { failoverOutlook, type Outlook } from "../../../src/control/diagnosis/outlook.js";
 import { type Finding, unchecked } from "../../../src/control/values/findings.js";
 import type { NodeView } from "../../../src/control/view/node-view.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";

@@ -7,7 +7,7 @@
  * These are invariant majority-makes-progress and invariant doctor-is-right.
  */
 
-import { describeOutlook } from "../../../src/control/api/outlook.js";
+import { describeOutlook } from "../../../src/control/diagnosis/outlook.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { Member } from "../../../src/control/state/member.js";
 import { inOtherSites } from "../../../src/control/state/policy.js";

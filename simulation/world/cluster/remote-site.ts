@@ -1,7 +1,7 @@
 /** A model of the other cluster: two servers that fail over, follow the simulated cluster, and swap roles with it. */
 
-import { offerFields } from "../../../src/agent/standby/view.js";
-import { type ClusterRole, judgePromotion, type RemoteRole } from "../../../src/control/standby/upstream.js";
+import { offerFields } from "../../../src/agent/standby-cluster/view.js";
+import { type ClusterRole, judgePromotion, type RemoteRole } from "../../../src/control/standby-cluster/upstream.js";
 import type { HandedOver, UpstreamFailover } from "../../../src/control/state/standby.js";
 import type { Token } from "../../../src/control/values/token.js";
 import { remoteIds } from "../conditions/addresses.js";

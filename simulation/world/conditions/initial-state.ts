@@ -1,7 +1,7 @@
 /** The replicated state that a simulated cluster starts with. */
 
 import { applyCommand } from "../../../src/control/consensus/state.js";
-import { asStandbyCluster } from "../../../src/control/standby/apply.js";
+import { asStandbyCluster } from "../../../src/control/standby-cluster/apply.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
 import { emptyControlState } from "../../../src/control/state/control-state.js";
 import type { CommandBody } from "../../../src/control/state/entries.js";

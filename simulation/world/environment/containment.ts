@@ -1,7 +1,7 @@
 /** Contains only the errors that a test has planted. Any other is a bug, and fails the schedule wherever it occurs. */
 
+import { partScope } from "../../../src/agent/adapters/part-scope.js";
 import type { AgentHandle } from "../../../src/agent/environment.js";
-import { partScope } from "../../../src/agent/process/part-scope.js";
 import { Containment, type PartScope } from "../../../src/agent/runtime/containment.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import { PlantedError } from "../agent/planted-error.js";

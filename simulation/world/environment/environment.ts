@@ -1,7 +1,7 @@
 /** Builds an agent's `Environment` from the models. */
 
+import { noServer } from "../../../src/agent/adapters/no-server.js";
 import type { AgentHandle, Environment, HookCall } from "../../../src/agent/environment.js";
-import { noServer } from "../../../src/agent/process/no-server.js";
 import { sleep } from "../../../src/agent/runtime/clock.js";
 import type { Update } from "../../../src/control/server/updates.js";
 import { formatToken } from "../../../src/control/values/token.js";

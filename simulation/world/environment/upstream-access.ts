@@ -1,9 +1,9 @@
 /** `UpstreamAccess` on the server model, for servers of either cluster. */
-import type { TimelineHistory } from "../../../src/control/standby/history.js";
-import type { RemoteRole } from "../../../src/control/standby/upstream.js";
+import type { TimelineHistory } from "../../../src/control/standby-cluster/history.js";
+import type { RemoteRole } from "../../../src/control/standby-cluster/upstream.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
-import { parseHistory } from "../../../src/postgres/standby/remote.js";
-import type { UpstreamAccess } from "../../../src/postgres/standby/types.js";
+import { parseHistory } from "../../../src/postgres/standby-cluster/remote.js";
+import type { UpstreamAccess } from "../../../src/postgres/standby-cluster/types.js";
 import { Violation } from "../../engine/violation.js";
 import type { Process } from "../agent/process.js";
 import type { Cluster } from "../cluster/cluster.js";

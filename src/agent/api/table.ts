@@ -42,7 +42,7 @@ import { featureWithCommand } from "../features.js";
 import type { StartupWaitOptions } from "../peers/startup-wait.js";
 import type { Host } from "../requests/host.js";
 import type { RunningFeatures } from "../running-features.js";
-import { clusterRole } from "../standby/role-report.js";
+import { clusterRole } from "../standby-cluster/role-report.js";
 import type { NodeTasks } from "../steps/node-tasks.js";
 
 /** What the handlers ask for in their third parameter. */

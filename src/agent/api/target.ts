@@ -1,6 +1,6 @@
 /** What the handlers of commands may use of a running node. */
 
-import type { ViewWithFacts } from "../../control/api/rehearsal.js";
+import type { ViewWithFacts } from "../../control/diagnosis/rehearsal.js";
 import { isStranded } from "../../control/failover/quorum/set-change.js";
 import { damagedSourceFinding } from "../../control/server/last-copy.js";
 import { unchecked } from "../../control/values/findings.js";

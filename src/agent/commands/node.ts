@@ -3,7 +3,7 @@
 import * as v from "valibot";
 import { hasRepository } from "../../control/features.js";
 import { cloneSourceHint, describeCloneSource, whyNotCloneSource } from "../../control/server/clone-source.js";
-import { whyLeaderNotClonable } from "../../control/standby/upstream.js";
+import { whyLeaderNotClonable } from "../../control/standby-cluster/upstream.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { Member } from "../../control/state/member.js";
 import { standbyLeaderOf } from "../../control/view/progress.js";

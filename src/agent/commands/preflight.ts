@@ -3,7 +3,7 @@
  * back. Only a failed check refuses an operation; a node that cannot be checked does not.
  */
 import * as v from "valibot";
-import { completeFindings } from "../../control/api/older-releases.js";
+import { completeFindings } from "../../control/diagnosis/older-releases.js";
 import type { Member } from "../../control/state/member.js";
 import { byPreference, isElectable, memberById } from "../../control/state/queries.js";
 import { blockerOf, describeFinding, type Finding, factsOf, unchecked } from "../../control/values/findings.js";

@@ -1,4 +1,4 @@
-/** The commands of a node that `setup` created. Their work on credential files is in process/provisioning. */
+/** The commands of a node that `setup` created. Their work on credential files is in adapters/provisioning. */
 import * as v from "valibot";
 import { joinTokenId, maxTokenLifetimeSeconds, maxTokenUses } from "../../control/membership/join-tokens.js";
 import { CommandError } from "../errors.js";

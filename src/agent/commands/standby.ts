@@ -5,9 +5,9 @@
 
 import * as v from "valibot";
 import { defaultCandidate, mostAdvanced, walEndOf } from "../../control/failover/standby-leader.js";
-import { describeLoss } from "../../control/standby/consent.js";
-import { isOnHistory } from "../../control/standby/history.js";
-import { beganAt, offersTo } from "../../control/standby/offer.js";
+import { describeLoss } from "../../control/standby-cluster/consent.js";
+import { isOnHistory } from "../../control/standby-cluster/history.js";
+import { beganAt, offersTo } from "../../control/standby-cluster/offer.js";
 import {
   chooseSource,
   describeAnswer,
@@ -16,7 +16,7 @@ import {
   type RemoteServer,
   whyMayBeWritable,
   whyUnfit,
-} from "../../control/standby/upstream.js";
+} from "../../control/standby-cluster/upstream.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { CommandBody } from "../../control/state/entries.js";
 import { describeUpstreamLoss } from "../../control/state/history-texts.js";
@@ -29,8 +29,8 @@ import { lsnDifference } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { newerToken } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";
-import { upstreamDsn, upstreamProblem } from "../../postgres/standby/input.js";
-import type { UpstreamAccess } from "../../postgres/standby/types.js";
+import { upstreamDsn, upstreamProblem } from "../../postgres/standby-cluster/input.js";
+import type { UpstreamAccess } from "../../postgres/standby-cluster/types.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
@@ -47,9 +47,9 @@ import {
 } from "../requests/context.js";
 import { checkedByHandler, flag, nodeArg, outline } from "../requests/schemas.js";
 import { sleep } from "../runtime/clock.js";
-import { type AskArchive, archiveRequest, requireArchiveFetched } from "../standby/archive.js";
-import { compareWith, type Survey, survey } from "../standby/compare.js";
-import { withSlot } from "../standby/promotion-slot.js";
+import { type AskArchive, archiveRequest, requireArchiveFetched } from "../standby-cluster/archive.js";
+import { compareWith, type Survey, survey } from "../standby-cluster/compare.js";
+import { withSlot } from "../standby-cluster/promotion-slot.js";
 import { predictOutcome } from "./dry-run.js";
 import { type NewerFields, submitWithNewerFields } from "./newer-fields.js";
 import { requireSteady } from "./node.js";

@@ -1,6 +1,6 @@
 /** The commands that report the cluster as one agent sees it. */
 import * as v from "valibot";
-import { type Diagnosis, diagnose } from "../../control/api/diagnosis.js";
+import { type Diagnosis, diagnose } from "../../control/diagnosis/diagnosis.js";
 import { formatToken } from "../../control/values/token.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { healthyPrimary } from "../../control/view/progress.js";

@@ -11,7 +11,7 @@ import {
   timelineBeforeManualPromotion,
 } from "../../control/failover/lineage/lineage.js";
 import { confirmsCommits, isDelayedStandby } from "../../control/membership/delay.js";
-import { onlyResemblesOrigin } from "../../control/standby/origin.js";
+import { onlyResemblesOrigin } from "../../control/standby-cluster/origin.js";
 import type { Position, Report } from "../../control/state/promotion.js";
 import { isElectable, lastFollowable, memberById } from "../../control/state/queries.js";
 import { compareLsn } from "../../control/values/lsn.js";

@@ -7,15 +7,15 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { judgeTracked, stuckMs, trackedIdleMs } from "../../control/failover/repair.js";
-import { addsIdentity, isAccepted, isNewFailover, whyReplaced } from "../../control/standby/consent.js";
-import type { WalPoint } from "../../control/standby/history.js";
+import { addsIdentity, isAccepted, isNewFailover, whyReplaced } from "../../control/standby-cluster/consent.js";
+import type { WalPoint } from "../../control/standby-cluster/history.js";
 import {
   isAsCompared,
   type RemoteServer,
   slotPosition,
   surveyEveryMs,
   whyNoSource,
-} from "../../control/standby/upstream.js";
+} from "../../control/standby-cluster/upstream.js";
 import { isElectable, memberById } from "../../control/state/queries.js";
 import type { StandbyCluster } from "../../control/state/standby.js";
 import { type Finding, warning } from "../../control/values/findings.js";
@@ -26,14 +26,14 @@ import { isUnable } from "../../control/values/unable.js";
 import { LoginError } from "../../postgres/client/login-error.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import { memberName, memberSlotName } from "../../postgres/replication/slots.js";
-import type { UpstreamAccess } from "../../postgres/standby/types.js";
+import type { UpstreamAccess } from "../../postgres/standby-cluster/types.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "../server/node-record.js";
-import { forksAfter, isRefusal } from "../standby/compare.js";
+import { forksAfter, isRefusal } from "../standby-cluster/compare.js";
 import {
   findSource,
   notCompared,
@@ -42,7 +42,7 @@ import {
   planFromPrimary,
   planFromUpstream,
   waiting,
-} from "../standby/plan.js";
+} from "../standby-cluster/plan.js";
 import type { Upstream } from "./follow.js";
 import type { Rejoiner } from "./rejoin.js";
 

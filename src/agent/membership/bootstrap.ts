@@ -10,16 +10,16 @@
  */
 
 import * as v from "valibot";
-import { bracketed } from "../../control/api/view.js";
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { checkUpstream } from "../../control/consensus/codec.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import { describeError } from "../../control/errors.js";
 import type { Member } from "../../control/state/member.js";
 import type { Upstream } from "../../control/state/standby.js";
 import type { Token } from "../../control/values/token.js";
 import { formatToken } from "../../control/values/token.js";
 import { parseConninfo, secretsIn, withoutSecrets, withParameters } from "../../postgres/client/conninfo.js";
-import { upstreamFile } from "../../postgres/standby/input.js";
+import { upstreamFile } from "../../postgres/standby-cluster/input.js";
 import { checkMeta } from "../../storage/index.js";
 import type { Meta, RaftStorage } from "../../storage/types.js";
 import type { RpcRequest } from "../../transport/types.js";

@@ -3,7 +3,7 @@
  * in addition to pg_replica.peers. They are kept only in memory, because the log lists all members after registration.
  */
 
-import { splitAddress } from "../../control/api/view.js";
+import { splitAddress } from "../../control/diagnosis/view.js";
 import { CommandError } from "../errors.js";
 import type { Args } from "../requests/context.js";
 import { type Clock, waitUntil } from "../runtime/clock.js";

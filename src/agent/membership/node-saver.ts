@@ -1,6 +1,6 @@
 /** Keeps the copy of this node's settings outside its data directory up to date (src/postgres/prepare/saved-node.ts). */
 
-import { bracketed } from "../../control/api/view.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import { describeError } from "../../control/errors.js";
 import { isLost, type VolumeRecord } from "../../control/server/volumes/condition.js";
 import type { NodeContext } from "../context.js";

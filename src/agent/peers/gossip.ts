@@ -1,6 +1,6 @@
 /** The latest status that each member has gossiped, and when it arrived. */
 
-import { completeGossip } from "../../control/api/older-releases.js";
+import { completeGossip } from "../../control/diagnosis/older-releases.js";
 import type { Gossip, Reached } from "../../control/peers/gossip.js";
 import { furthest, type Heard, type HeardGossip, hear, unbrokenSince } from "../../control/peers/heard.js";
 import type { Lsn } from "../../control/values/lsn.js";

@@ -1,6 +1,6 @@
 /** Which peers this node connects to, at which addresses, and which it accepts. */
 
-import { bracketed } from "../../control/api/view.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import type { Member } from "../../control/state/member.js";
 import { memberById } from "../../control/state/queries.js";
 import type { NodeId } from "../../raft/types.js";

@@ -3,7 +3,7 @@
 import type { NodeInput } from "../../control/failover/decisions.js";
 import { markerOf } from "../../control/failover/lineage/lineage.js";
 import { stagedMarker } from "../../control/generation/rules.js";
-import { ownMarker } from "../../control/standby/origin.js";
+import { ownMarker } from "../../control/standby-cluster/origin.js";
 import type { Lsn } from "../../control/types.js";
 import { compareLsn, lsnDifference } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";

@@ -1,6 +1,6 @@
 /** Checks that receiving, replay, archiving and the slot copies advance. `judgeStandby` decides on a repair from `sample`. */
 
-import { primaryPosition } from "../../control/api/view.js";
+import { primaryPosition } from "../../control/diagnosis/view.js";
 import { describeError } from "../../control/errors.js";
 import type { Stalls } from "../../control/failover/decisions.js";
 import { refetchLimit } from "../../control/failover/repair.js";

@@ -6,11 +6,11 @@ import { createConnection } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
+import { type LastError, lastErrorSuffix, readLastError } from "../../agent/adapters/last-error.js";
 import { type ArgsOf, type CommandName, commandNamed, commands, type ResultOf } from "../../agent/api/table.js";
-import { type LastError, lastErrorSuffix, readLastError } from "../../agent/process/last-error.js";
 import { upgradeHint } from "../../agent/requests/command.js";
 import type { Args } from "../../agent/requests/context.js";
-import { completeView } from "../../control/api/older-releases.js";
+import { completeView } from "../../control/diagnosis/older-releases.js";
 import { describeError, describeIssues } from "../../control/errors.js";
 import { isUnable, type Unable, unable, unableBecause } from "../../control/values/unable.js";
 import type { MemberView, NodeView } from "../../control/view/node-view.js";
@@ -214,8 +214,8 @@ async function voteOnlySocket(stateDir: string): Promise<string | null> {
   const { isLocked } = await import("../../storage/index.js");
   if (!(await isLocked(stateDir))) return null;
   const [{ readVoteOnlyConfig }, { localSocketPath }] = await Promise.all([
-    import("../../agent/process/vote-only-config.js"),
-    import("../../agent/process/local-socket.js"),
+    import("../../agent/adapters/vote-only-config.js"),
+    import("../../agent/adapters/local-socket.js"),
   ]);
   const { server } = await readVoteOnlyConfig(stateDir, "rejoin");
   return localSocketPath(server.socketDirectory, server.port);

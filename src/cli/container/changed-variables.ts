@@ -1,5 +1,5 @@
 /** Compares a container's variables with the settings of the node on its volume. */
-import { bracketed } from "../../control/api/view.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import { withParameters } from "../../postgres/client/conninfo.js";
 import { parsePeers } from "../node/peers.js";
 import type { Container } from "./environment.js";

@@ -2,8 +2,8 @@
 
 import { existsSync, mkdirSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { credentialFiles } from "../../agent/process/provisioning/files.js";
-import { installJoinSecret } from "../../agent/process/provisioning/join-secret.js";
+import { credentialFiles } from "../../agent/adapters/provisioning/files.js";
+import { installJoinSecret } from "../../agent/adapters/provisioning/join-secret.js";
 import { readNodeSettings } from "../../postgres/config/settings.js";
 import { changeSettingsFile } from "../../postgres/formats/config-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";

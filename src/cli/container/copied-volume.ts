@@ -3,9 +3,9 @@
 import { existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { credentialFiles } from "../../agent/process/provisioning/files.js";
-import { installJoinSecret } from "../../agent/process/provisioning/join-secret.js";
-import { splitAddress } from "../../control/api/view.js";
+import { credentialFiles } from "../../agent/adapters/provisioning/files.js";
+import { installJoinSecret } from "../../agent/adapters/provisioning/join-secret.js";
+import { splitAddress } from "../../control/diagnosis/view.js";
 import { isLocalAddress } from "../../postgres/checks/startup.js";
 import { parseSettings } from "../../postgres/formats/config-file.js";
 import { readSavedNode } from "../../postgres/prepare/saved-node.js";

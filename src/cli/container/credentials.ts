@@ -1,7 +1,7 @@
 /** Gets a container the cluster's credentials, and gets them again if it has lost them or missed their rotation. */
 import { existsSync } from "node:fs";
-import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
-import { installJoinSecret } from "../../agent/process/provisioning/join-secret.js";
+import { credentialFiles, credentialsDirectory } from "../../agent/adapters/provisioning/files.js";
+import { installJoinSecret } from "../../agent/adapters/provisioning/join-secret.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { sha256, type TokenContents } from "../../transport/join-token.js";

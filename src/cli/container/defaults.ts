@@ -1,8 +1,8 @@
 /** Makes commands work without options inside a container, also those that do not pass through its entry point. */
 import { existsSync } from "node:fs";
 import type { Command } from "commander";
-import { localSocketPath } from "../../agent/process/local-socket.js";
-import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
+import { localSocketPath } from "../../agent/adapters/local-socket.js";
+import { credentialFiles, credentialsDirectory } from "../../agent/adapters/provisioning/files.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { CliError } from "../errors.js";
 import { becomeOwnerOf } from "../privileges/root.js";

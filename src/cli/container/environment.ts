@@ -1,7 +1,7 @@
 /** Reads a container's environment. The entry point has already resolved the _FILE variables. */
 import { hostname } from "node:os";
 import { dirname, isAbsolute, resolve } from "node:path";
-import { minJoinSecretBytes } from "../../agent/process/provisioning/join-secret.js";
+import { minJoinSecretBytes } from "../../agent/adapters/provisioning/join-secret.js";
 import { databaseDefaults } from "../../postgres/bootstrap/init.js";
 import { parseBoolean } from "../../postgres/config/start-settings.js";
 import { parseJoinToken, type TokenContents } from "../../transport/join-token.js";

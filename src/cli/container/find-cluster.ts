@@ -1,6 +1,6 @@
 /** Decides whether a container without a node joins a cluster or creates one. Its volume may be new, or may have been lost. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { bracketed } from "../../control/api/view.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import { isUnable } from "../../control/values/unable.js";
 import { requestInvitation } from "../../transport/invitation.js";
 import type { TokenContents } from "../../transport/join-token.js";

@@ -6,7 +6,7 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readdirSync, readlinkSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { credentialsDirectory } from "../../agent/process/provisioning/files.js";
+import { credentialsDirectory } from "../../agent/adapters/provisioning/files.js";
 import { initCluster } from "../../postgres/bootstrap/init.js";
 import { startSizing } from "../../postgres/config/memory-sizing.js";
 import { readSetting, reserveWorkers } from "../../postgres/config/settings.js";

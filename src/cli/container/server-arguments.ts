@@ -4,7 +4,7 @@
  */
 import { existsSync } from "node:fs";
 import { isAbsolute, join } from "node:path";
-import { credentialsDirectory } from "../../agent/process/provisioning/files.js";
+import { credentialsDirectory } from "../../agent/adapters/provisioning/files.js";
 import { parameterFileName, withInclude } from "../../postgres/config/render.js";
 import { writeIncludedSettings } from "../../postgres/config/settings.js";
 import { parseBoolean, parseInteger } from "../../postgres/config/start-settings.js";

@@ -1,8 +1,8 @@
 /** The hidden command `container-witness`: gives a container's volume what `pg_replica witness` needs. */
 import { X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync } from "node:fs";
-import { credentialFiles, readClusterFacts } from "../../agent/process/provisioning/files.js";
-import { bracketed } from "../../control/api/view.js";
+import { credentialFiles, readClusterFacts } from "../../agent/adapters/provisioning/files.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { coversHost } from "../../transport/pki.js";

@@ -1,7 +1,7 @@
 /** `confirm-copy`: makes a cloned machine or disk a cluster of its own. */
 import { existsSync, statSync } from "node:fs";
 import { resolve } from "node:path";
-import { advertisedHost, findCopy } from "../../agent/process/location.js";
+import { advertisedHost, findCopy } from "../../agent/adapters/location.js";
 import { readOriginals } from "../../postgres/directory/originals.js";
 import { describeCopy } from "../../storage/index.js";
 import { detachingFile } from "../../storage/location.js";

@@ -2,7 +2,7 @@
 
 import { existsSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { advertisedHost, findCopy, locate } from "../../agent/process/location.js";
+import { advertisedHost, findCopy, locate } from "../../agent/adapters/location.js";
 import { lastConfigFile, readStateDirectory } from "../../postgres/config/settings.js";
 import { describeCopy, lockStateDir, readMeta, statePaths, writeMeta } from "../../storage/index.js";
 import { detachingFile, readLocation, writeLocation } from "../../storage/location.js";

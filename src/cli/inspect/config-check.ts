@@ -2,8 +2,8 @@
 
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { readConfigFacts } from "../../agent/process/setting-facts.js";
-import { checkConfig, type SettingFinding as Finding, isRejected } from "../../agent/process/setting-rules.js";
+import { readConfigFacts } from "../../agent/adapters/setting-facts.js";
+import { checkConfig, type SettingFinding as Finding, isRejected } from "../../agent/adapters/setting-rules.js";
 import { bySeverity, type Finding as ReadinessFinding } from "../../control/values/findings.js";
 import { LocalChecks } from "../../postgres/checks/local-checks.js";
 import { lastConfigFile } from "../../postgres/config/settings.js";

@@ -1,18 +1,18 @@
 /** `pg_replica doctor`: has every node run its readiness checks now, and prints the cause and fix of each problem. */
 
 import { examine, withFindings } from "../../agent/commands/examination.js";
-import { type Diagnosis, diagnose } from "../../control/api/diagnosis.js";
-import { completeFindings } from "../../control/api/older-releases.js";
-import { describeOutlook, failoverOutlook } from "../../control/api/outlook.js";
+import { type Diagnosis, diagnose } from "../../control/diagnosis/diagnosis.js";
+import { completeFindings } from "../../control/diagnosis/older-releases.js";
+import { describeOutlook, failoverOutlook } from "../../control/diagnosis/outlook.js";
 import {
   type DoctorVerdict,
   groupByCause,
   type Problem,
   verdictsOf,
   writesVerdict,
-} from "../../control/api/problems.js";
-import { siteLosses } from "../../control/api/site-loss.js";
-import { promotionOutlook } from "../../control/standby/outlook.js";
+} from "../../control/diagnosis/problems.js";
+import { siteLosses } from "../../control/diagnosis/site-loss.js";
+import { promotionOutlook } from "../../control/standby-cluster/outlook.js";
 import { bySeverity, type Finding, unchecked } from "../../control/values/findings.js";
 import type { MemberView } from "../../control/view/node-view.js";
 import { parseFindings } from "../../transport/schemas.js";

@@ -1,8 +1,8 @@
 /** `pg_replica explain`: describes the cluster's state and why it did or did not fail over. */
 
-import { readmissionHint } from "../../control/api/exclusion.js";
-import { failoverOutlook } from "../../control/api/outlook.js";
-import { wayOutOfCommitWait, wayOutOfOutage } from "../../control/api/way-out.js";
+import { readmissionHint } from "../../control/diagnosis/exclusion.js";
+import { failoverOutlook } from "../../control/diagnosis/outlook.js";
+import { wayOutOfCommitWait, wayOutOfOutage } from "../../control/diagnosis/way-out.js";
 import type { HistoryEntry } from "../../control/state/control-state.js";
 import { describeFinding, isProblem } from "../../control/values/findings.js";
 import type { MemberView, NodeView } from "../../control/view/node-view.js";

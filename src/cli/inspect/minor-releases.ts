@@ -1,6 +1,6 @@
 /** The oldest minor releases of PostgreSQL without a known bug that can lose a cluster's commits. */
 
-import type { Diagnosis } from "../../control/api/diagnosis.js";
+import type { Diagnosis } from "../../control/diagnosis/diagnosis.js";
 import { warning } from "../../control/values/findings.js";
 import type { MemberView } from "../../control/view/node-view.js";
 

@@ -3,8 +3,8 @@
 import type { X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
-import { advertisedHost } from "../../agent/process/location.js";
-import { credentialFiles, manualNodeFile } from "../../agent/process/provisioning/files.js";
+import { advertisedHost } from "../../agent/adapters/location.js";
+import { credentialFiles, manualNodeFile } from "../../agent/adapters/provisioning/files.js";
 import { originsFile, parseOrigins } from "../../control/retention/origins.js";
 import { catalogGuard, walGuard } from "../../control/retention/slot-rules.js";
 import { useLibpqOf } from "../../postgres/client/libpq.js";

@@ -3,8 +3,8 @@
 import { statSync } from "node:fs";
 import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { credentialsDirectory } from "../../agent/process/provisioning/files.js";
-import { bracketed } from "../../control/api/view.js";
+import { credentialsDirectory } from "../../agent/adapters/provisioning/files.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { removalCommand } from "../../storage/deletion.js";

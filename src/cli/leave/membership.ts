@@ -4,8 +4,8 @@
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { localSocketPath } from "../../agent/process/local-socket.js";
-import { findCopy } from "../../agent/process/location.js";
+import { localSocketPath } from "../../agent/adapters/local-socket.js";
+import { findCopy } from "../../agent/adapters/location.js";
 import { activeOperation, operationName } from "../../control/operations/progress.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { electionHint, whyNoQuorum } from "../../control/view/progress.js";

@@ -1,9 +1,9 @@
 /** The plan that `leave` prints. */
 import { X509Certificate } from "node:crypto";
 import { hostname } from "node:os";
-import { advertisedHost } from "../../agent/process/location.js";
-import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
-import { bracketed } from "../../control/api/view.js";
+import { advertisedHost } from "../../agent/adapters/location.js";
+import { credentialFiles, credentialsDirectory } from "../../agent/adapters/provisioning/files.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import { lostWithState } from "../../postgres/prepare/consent.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { stateDirectories } from "../node/delete-state.js";

@@ -5,7 +5,7 @@ import {
   describeContinuation,
   describeUnfinishedSwitchover,
   switchoverTimeline,
-} from "../../control/api/switchover-timeline.js";
+} from "../../control/diagnosis/switchover-timeline.js";
 import type { ForeignSlot } from "../../control/peers/gossip.js";
 import { lsnDifference } from "../../control/values/lsn.js";
 import { isUnable } from "../../control/values/unable.js";
@@ -28,7 +28,7 @@ import { CliError, exitCodes } from "../errors.js";
 import { formatBytes, printable } from "../output/formats.js";
 import { electionProgress, switchoverProgress } from "../output/switchover-progress.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
-import { moveStandbyLeader } from "../standby/role.js";
+import { moveStandbyLeader } from "../standby-cluster/role.js";
 import { warnOfUnloggedData } from "./unlogged.js";
 
 const pollMs = 100;

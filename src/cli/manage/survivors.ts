@@ -1,6 +1,6 @@
 /** Finds the other members that still respond, before force-quorum turns one node into a new cluster. */
 import { resolve } from "node:path";
-import { splitAddress } from "../../control/api/view.js";
+import { splitAddress } from "../../control/diagnosis/view.js";
 import { isCompeting, mayLackAcknowledged } from "../../control/membership/force-quorum.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { Member } from "../../control/state/member.js";

@@ -1,6 +1,6 @@
 /** Asks a new node's peers whether they already have a cluster, so that a lost disk never leads to a second one. */
 import { connect } from "node:net";
-import { bracketed } from "../../control/api/view.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import { describeError } from "../../control/errors.js";
 import type { Address } from "../../transport/addresses.js";
 import { errorCode } from "../../transport/errors.js";

@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { chmodSync, existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
-import { bracketed, splitAddress } from "../../control/api/view.js";
+import { bracketed, splitAddress } from "../../control/diagnosis/view.js";
 import { describeIncompleteSource } from "../../control/server/volumes/findings.js";
 import { nodeConfig } from "../../control/state/config.js";
 import { withConnection } from "../../postgres/client/connection.js";

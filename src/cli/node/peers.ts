@@ -1,6 +1,6 @@
 /** Node names and peer lists. */
 import { InvalidArgumentError } from "commander";
-import { bracketed } from "../../control/api/view.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import { describeError } from "../../control/errors.js";
 import { nameProblem, type Peer, parsePeers } from "../../transport/addresses.js";
 import { CliError } from "../errors.js";

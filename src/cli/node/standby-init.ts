@@ -3,8 +3,8 @@
 import { createHash } from "node:crypto";
 import { chmodSync, existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { survey } from "../../agent/standby/compare.js";
-import { type RemoteServer, whyUnfit } from "../../control/standby/upstream.js";
+import { survey } from "../../agent/standby-cluster/compare.js";
+import { type RemoteServer, whyUnfit } from "../../control/standby-cluster/upstream.js";
 import type { Upstream } from "../../control/state/standby.js";
 import { clone, requireRoomToClone } from "../../postgres/bootstrap/clone.js";
 import { withParameters } from "../../postgres/client/conninfo.js";
@@ -13,14 +13,14 @@ import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/se
 import { changeSettingsFile } from "../../postgres/formats/config-file.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
 import { isHalfClone } from "../../postgres/prepare/journal.js";
-import { upstreamDsn, upstreamFile, upstreamProblem } from "../../postgres/standby/input.js";
-import { dropSlot, inspectServer, keepSlot } from "../../postgres/standby/remote.js";
+import { upstreamDsn, upstreamFile, upstreamProblem } from "../../postgres/standby-cluster/input.js";
+import { dropSlot, inspectServer, keepSlot } from "../../postgres/standby-cluster/remote.js";
 import { realDisk } from "../../storage/disk.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { CliError, exitCodes } from "../errors.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
-import type { UpstreamFlags } from "../standby/flags.js";
+import type { UpstreamFlags } from "../standby-cluster/flags.js";
 import { useOwnPaths } from "./cloned-paths.js";
 import { describeSecret, makeSecret } from "./cluster-secret.js";
 import { inheritedSettings } from "./inherited-settings.js";

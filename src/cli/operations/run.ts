@@ -1,9 +1,9 @@
 /** Has the cluster run an operation, or runs its steps in this process if the cluster cannot. */
 import { userInfo } from "node:os";
 import { isDeepStrictEqual } from "node:util";
+import { systemClock } from "../../agent/adapters/system-clock.js";
 import type { CommandName } from "../../agent/api/table.js";
 import { advance } from "../../agent/operations/advance.js";
-import { systemClock } from "../../agent/process/system-clock.js";
 import type { StepContext } from "../../agent/steps/step.js";
 import { afterStepCommand, isActive, newOperation, nextOperationId } from "../../control/operations/progress.js";
 import { definitionOf } from "../../control/state/operations/kinds.js";

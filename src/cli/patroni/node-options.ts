@@ -1,6 +1,6 @@
 /** Converts the paths, addresses and roles in a node's patroni.yml to options for `init` and `join`. */
 import { join } from "node:path";
-import { bracketed } from "../../control/api/view.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import { formatConninfo } from "../../postgres/client/conninfo.js";
 import type { Entry } from "./source.js";
 

@@ -176,8 +176,8 @@ export function addInternalCommands(program: Command): void {
     .command("agent", { hidden: true })
     .description("run the agent (started by the background worker)")
     .action(async () => {
-      const { builtInParts } = await import("../../agent/process/built-in-parts.js");
-      await (await import("../../agent/process/main.js")).runAgent(() => builtInParts);
+      const { builtInParts } = await import("../../agent/adapters/built-in-parts.js");
+      await (await import("../../agent/adapters/main.js")).runAgent(() => builtInParts);
     });
   program
     .command("stand-in <state-directory>", { hidden: true })
@@ -187,7 +187,7 @@ export function addInternalCommands(program: Command): void {
     .option("--held", "exit once a restore or upgrade lets the server start")
     .action(async (stateDir: string, flags: { whileMissed?: true; claimRestart?: string; held?: true }) => {
       const { whileMissed, claimRestart, held } = flags;
-      const { runVoteOnlyAgent } = await import("../../agent/process/vote-only.js");
+      const { runVoteOnlyAgent } = await import("../../agent/adapters/vote-only.js");
       const purpose = held ? "hold" : whileMissed || claimRestart ? "start" : "rejoin";
       await runVoteOnlyAgent(stateDir, { duty: purpose, claimFor: claimRestart }, exitCodes.refused);
     });

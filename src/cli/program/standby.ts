@@ -4,7 +4,7 @@ import { withDrain } from "../options/drain.js";
 import { agentOf, withChange, withFormat, withTarget } from "../options/options.js";
 import { seconds } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
-import type { RoleFlags } from "../standby/flags.js";
+import type { RoleFlags } from "../standby-cluster/flags.js";
 
 export function withUpstream(command: Command): Command {
   return command
@@ -19,7 +19,7 @@ export function addStandbyCommands(program: Command, terminal: Terminal): void {
       .addOption(new Option("--json", "same as --format json").implies({ format: "json" }))
       .option("--timeout <seconds>", "how long to wait for the change", seconds(1, 3600), 60)
       .action(async (flags: RoleFlags) => {
-        const { roleCommands } = await import("../standby/role.js");
+        const { roleCommands } = await import("../standby-cluster/role.js");
         await roleCommands[name](await agentOf(flags), flags, terminal);
       });
   withDrain(withUpstream(add("demote-cluster", "hand over to another cluster and become its standby cluster"))).option(

@@ -1,6 +1,6 @@
 /** Writes a connection URI in the form that each driver's parser accepts. */
 
-import { bracketed } from "../../control/api/view.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import { CliError } from "../errors.js";
 import { connectTimeoutSeconds, jdbcConnectTimeoutSeconds, tcpTimeouts } from "./timeouts.js";
 import type { DriverName, UriOptions } from "./uri-options.js";

@@ -8,7 +8,7 @@
 
 import { createHash } from "node:crypto";
 import { isIP } from "node:net";
-import { bracketed, splitAddress } from "../../control/api/view.js";
+import { bracketed, splitAddress } from "../../control/diagnosis/view.js";
 import type { MemberView, NodeView } from "../../control/view/node-view.js";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { CliError } from "../errors.js";

@@ -1,7 +1,7 @@
 /** `pg_replica uri`: chooses the hosts and the TLS mode of a connection URI, for the nodes or for one of the proxies' addresses. */
 
 import { isIPv6 } from "node:net";
-import { bracketed } from "../../control/api/view.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import type { NodeView, ProxyView } from "../../control/view/node-view.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { isLoopback } from "../../transport/addresses.js";

@@ -1,6 +1,6 @@
 /** Keeps a node that may be a copy from starting, since its rejoin, server, hooks and archiver would all reach the original. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { findCopy, type LocatedNode } from "../../agent/process/location.js";
+import { findCopy, type LocatedNode } from "../../agent/adapters/location.js";
 import { readStartSettings } from "../../postgres/config/start-settings.js";
 import { CliError, exitCodes } from "../errors.js";
 import { parsePeers } from "../node/peers.js";

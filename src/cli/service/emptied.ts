@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { splitAddress } from "../../control/api/view.js";
+import { splitAddress } from "../../control/diagnosis/view.js";
 import { describeError } from "../../control/errors.js";
 import { judgeReclone, type RecloneVerdict } from "../../control/server/reclone-source.js";
 import { areKnown } from "../../control/values/node-facts.js";

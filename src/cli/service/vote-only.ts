@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import type { Writable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
-import { compatibilityKey, type VoteOnlyReply, type VoteOnlyRequest } from "../../agent/process/vote-only-request.js";
+import { compatibilityKey, type VoteOnlyReply, type VoteOnlyRequest } from "../../agent/adapters/vote-only-request.js";
 import { exitTurnTimeoutMs } from "../../control/membership/exit-turn.js";
 import { nextPauseMs } from "../../control/values/backoff.js";
 import { signalUnlessGone } from "../../postgres/os/processes.js";

@@ -113,6 +113,6 @@ function file(path: string | undefined): string {
 
 export async function runWitnessCommand(flags: WitnessFlags): Promise<void> {
   const config = witnessConfig(flags);
-  const { runWitness } = await import("../../agent/process/witness.js");
+  const { runWitness } = await import("../../agent/adapters/witness.js");
   await runWitness(config);
 }

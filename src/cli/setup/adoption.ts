@@ -1,7 +1,7 @@
 /** Finds the server that `setup --adopt` takes over, and works out what that changes. */
 import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { credentialFiles } from "../../agent/process/provisioning/files.js";
+import { credentialFiles } from "../../agent/adapters/provisioning/files.js";
 import { revocationSettings } from "../../postgres/checks/server-tls.js";
 import {
   checkedSettings,

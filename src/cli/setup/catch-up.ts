@@ -1,6 +1,6 @@
 /** `setup --join` on an existing node that has missed a rotation, or on a witness whose certificate has expired. */
 
-import { credentialFiles } from "../../agent/process/provisioning/files.js";
+import { credentialFiles } from "../../agent/adapters/provisioning/files.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { readBytesSync, readTextSync } from "../../storage/limited-read.js";
 import { certificateEndMs } from "../../transport/credentials.js";

@@ -7,7 +7,7 @@ import {
   readClusterFacts,
   rotationFiles,
   securingFile,
-} from "../../agent/process/provisioning/files.js";
+} from "../../agent/adapters/provisioning/files.js";
 import { type Applicant, type Grant, grantSchema, standingSchema } from "../../agent/requests/provisioning-messages.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";

@@ -3,7 +3,7 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readdirSync, renameSync, rmdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
+import { credentialsDirectory, readClusterFacts } from "../../agent/adapters/provisioning/files.js";
 import type { ClusterFacts, InheritedConfig } from "../../agent/requests/provisioning-messages.js";
 import { withConnection } from "../../postgres/client/connection.js";
 import { findPassword } from "../../postgres/client/conninfo.js";

@@ -3,8 +3,8 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Command } from "commander";
-import { localSocketPath } from "../../agent/process/local-socket.js";
-import { credentialFiles } from "../../agent/process/provisioning/files.js";
+import { localSocketPath } from "../../agent/adapters/local-socket.js";
+import { credentialFiles } from "../../agent/adapters/provisioning/files.js";
 import { activeConfigFile } from "../../postgres/config/active-file.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { becomeServerUser } from "./host.js";

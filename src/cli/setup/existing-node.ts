@@ -1,10 +1,10 @@
 /** `setup` on a machine that is a node already: it may have moved, missed a rotation, or been removed. */
 
 import { X509Certificate } from "node:crypto";
-import { localSocketPath } from "../../agent/process/local-socket.js";
-import { credentialFiles, readClusterFacts } from "../../agent/process/provisioning/files.js";
-import { findMove } from "../../agent/process/provisioning/place.js";
-import { describeRemoval } from "../../control/api/exclusion.js";
+import { localSocketPath } from "../../agent/adapters/local-socket.js";
+import { credentialFiles, readClusterFacts } from "../../agent/adapters/provisioning/files.js";
+import { findMove } from "../../agent/adapters/provisioning/place.js";
+import { describeRemoval } from "../../control/diagnosis/exclusion.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { dataMajor } from "../../postgres/formats/versions.js";

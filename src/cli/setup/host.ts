@@ -5,7 +5,7 @@ import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import { isIP, SocketAddress } from "node:net";
 import { hostname, networkInterfaces } from "node:os";
-import { splitAddress } from "../../control/api/view.js";
+import { splitAddress } from "../../control/diagnosis/view.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { CliError, exitCodes } from "../errors.js";
 import { isLoopback } from "../node/peers.js";

@@ -1,6 +1,6 @@
 /** Finds the options that have no effect on an existing node. Those that contradict its identity are refused in plan.ts. */
 import { createPrivateKey } from "node:crypto";
-import { credentialFiles } from "../../agent/process/provisioning/files.js";
+import { credentialFiles } from "../../agent/adapters/provisioning/files.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { parseCertificates } from "../../transport/pki.js";
 import { findAgent } from "../client/agent-client.js";

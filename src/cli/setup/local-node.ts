@@ -3,9 +3,9 @@
 import { existsSync, lstatSync } from "node:fs";
 import { statfs } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { findCopy, findLostAddress } from "../../agent/process/location.js";
-import { findMove, type Place } from "../../agent/process/provisioning/place.js";
-import { describeRemoval, readmissionHint } from "../../control/api/exclusion.js";
+import { findCopy, findLostAddress } from "../../agent/adapters/location.js";
+import { findMove, type Place } from "../../agent/adapters/provisioning/place.js";
+import { describeRemoval, readmissionHint } from "../../control/diagnosis/exclusion.js";
 import { freeSpaceHint } from "../../control/server/volumes/findings.js";
 import { activeConfigFile } from "../../postgres/config/active-file.js";
 import { lastConfigFile } from "../../postgres/config/settings.js";

@@ -8,7 +8,7 @@ import {
   secureHint,
   securingFile,
   securingUnfinished,
-} from "../../agent/process/provisioning/files.js";
+} from "../../agent/adapters/provisioning/files.js";
 import { readMeta } from "../../storage/index.js";
 import type { TokenContents } from "../../transport/join-token.js";
 import { CliError } from "../errors.js";

@@ -1,8 +1,8 @@
 /** Changes the files of an existing node: its address and ports, and its identity after a removal. */
 
 import { isDeepStrictEqual } from "node:util";
-import { readClusterFacts } from "../../agent/process/provisioning/files.js";
-import { bracketed } from "../../control/api/view.js";
+import { readClusterFacts } from "../../agent/adapters/provisioning/files.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import { parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
 import { writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { parseList } from "../../postgres/config/start-settings.js";

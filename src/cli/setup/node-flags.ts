@@ -1,8 +1,8 @@
 /** Translates a plan into the options of `init` and `join`, and into pg_hba.conf entries. */
 
-import { credentialPaths, credentialFiles as files } from "../../agent/process/provisioning/files.js";
+import { credentialPaths, credentialFiles as files } from "../../agent/adapters/provisioning/files.js";
 import type { ClusterFacts } from "../../agent/requests/provisioning-messages.js";
-import { bracketed } from "../../control/api/view.js";
+import { bracketed } from "../../control/diagnosis/view.js";
 import { withParameters } from "../../postgres/client/conninfo.js";
 import { activeConfigFile } from "../../postgres/config/active-file.js";
 import { replicationRules, withHbaLines } from "../../postgres/config/settings.js";

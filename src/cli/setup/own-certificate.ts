@@ -1,14 +1,14 @@
 /** Keeps a node's copy of the operator's certificate up to date with --tls-cert-file and --tls-key-file. */
 import { X509Certificate } from "node:crypto";
 import { resolve } from "node:path";
-import { credentialFiles, readClusterFacts } from "../../agent/process/provisioning/files.js";
+import { credentialFiles, readClusterFacts } from "../../agent/adapters/provisioning/files.js";
 import {
   type CertificatePair,
   certificateSourceFile,
   compareIssue,
   installCertificate,
   requireAdmissible,
-} from "../../agent/process/provisioning/own-certificate.js";
+} from "../../agent/adapters/provisioning/own-certificate.js";
 import { pathProblem } from "../../postgres/os/system.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { readTextSync } from "../../storage/limited-read.js";

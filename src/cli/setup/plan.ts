@@ -1,7 +1,7 @@
 /** Decides what `setup` will do, from its options, the record of an earlier run and the machine. Changes nothing. */
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { credentialsDirectory } from "../../agent/process/provisioning/files.js";
+import { credentialsDirectory } from "../../agent/adapters/provisioning/files.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { requireFreePort } from "../../transport/index.js";
 import { sha256, type TokenContents } from "../../transport/join-token.js";

@@ -1,7 +1,7 @@
 /** Keeps a server's certificate revocation lists in force when `setup` adopts or copies it. */
 import { existsSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
-import { credentialFiles } from "../../agent/process/provisioning/files.js";
+import { credentialFiles } from "../../agent/adapters/provisioning/files.js";
 import type { InheritedConfig } from "../../agent/requests/provisioning-messages.js";
 import { revocationSettings } from "../../postgres/checks/server-tls.js";
 import { parseBoolean } from "../../postgres/config/start-settings.js";

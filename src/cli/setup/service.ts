@@ -2,7 +2,7 @@
 
 import { existsSync, mkdirSync, readdirSync, realpathSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { credentialFiles } from "../../agent/process/provisioning/files.js";
+import { credentialFiles } from "../../agent/adapters/provisioning/files.js";
 import type { ClusterFacts } from "../../agent/requests/provisioning-messages.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";

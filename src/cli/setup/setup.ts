@@ -3,9 +3,9 @@
 import { once } from "node:events";
 import { existsSync, mkdirSync } from "node:fs";
 import { createServer } from "node:net";
-import { credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
-import { lockoutHint } from "../../control/api/exclusion.js";
-import { isAgentAlive } from "../../control/api/outlook.js";
+import { credentialsDirectory, readClusterFacts } from "../../agent/adapters/provisioning/files.js";
+import { lockoutHint } from "../../control/diagnosis/exclusion.js";
+import { isAgentAlive } from "../../control/diagnosis/outlook.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { activeOperation } from "../../control/operations/progress.js";
 import { leadingMember, streamsWithoutConnections, whyNoQuorum } from "../../control/view/progress.js";

@@ -1,6 +1,6 @@
 /** What `setup` prints before and after its work. */
 
-import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
+import { credentialFiles, credentialsDirectory } from "../../agent/adapters/provisioning/files.js";
 import { describeSetting } from "../../control/config/secrets.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { sizeMemory } from "../../postgres/config/memory-sizing.js";

@@ -33,7 +33,7 @@ import {
   setUpstream,
   standbyLeader,
   upstreamTimeline,
-} from "../standby/apply.js";
+} from "../standby-cluster/apply.js";
 import type { ControlState } from "../state/control-state.js";
 import { tokenAt } from "../state/control-state.js";
 import type { Command, CoreEntry } from "../state/entries.js";

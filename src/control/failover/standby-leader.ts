@@ -4,7 +4,7 @@
  */
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { Gossip } from "../peers/gossip.js";
-import { comparePoints, type WalPoint } from "../standby/history.js";
+import { comparePoints, type WalPoint } from "../standby-cluster/history.js";
 import type { Member } from "../state/member.js";
 import { byPreference, isElectable, memberById, whyNotElectable } from "../state/queries.js";
 import type { Lsn } from "../values/lsn.js";

@@ -13,7 +13,7 @@ export const backups: Feature = {
   agent: backupsAgent,
   adapter: ({ agent: { config, hasServer }, server, runTask }) => ({
     backups: hasServer
-      ? async () => (await import("./process/access.js")).createBackupAccess(config, server, runTask)
+      ? async () => (await import("./adapters/access.js")).createBackupAccess(config, server, runTask)
       : undefined,
     whyNoRepository: () => runTask("whyNoRepository", config().server.pgdata).catch(describeError),
   }),

@@ -12,7 +12,7 @@ export const compare: Feature = {
     if (!hasServer) return {};
     return {
       hasDifferences: () => existsSync(differencesFile(config().stateDir)),
-      comparison: async () => (await import("./process/access.js")).comparisonAccess(config),
+      comparison: async () => (await import("./adapters/access.js")).comparisonAccess(config),
     };
   },
   http: {

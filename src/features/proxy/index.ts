@@ -10,8 +10,8 @@ export const proxy: Feature = {
   adapter: ({ server: { sql, inspect }, runTask }) =>
     sql
       ? {
-          poolerRoles: async () => new (await import("./process/roles.js")).PoolerRoles(sql),
-          routeSources: async () => new (await import("./process/route-sources.js")).RouteSources(inspect),
+          poolerRoles: async () => new (await import("./adapters/roles.js")).PoolerRoles(sql),
+          routeSources: async () => new (await import("./adapters/route-sources.js")).RouteSources(inspect),
           predictLockouts: (question, signal) => runTask("predictLockouts", question, { signal }),
         }
       : {},

@@ -1,8 +1,8 @@
 /** Gives a cluster the credentials that `setup` creates, and replaces them (docs/internals/rotation.md). */
 
 import { stat } from "node:fs/promises";
+import { isProvisioned, rotationFiles } from "../../agent/adapters/provisioning/files.js";
 import { once } from "../../agent/features.js";
-import { isProvisioned, rotationFiles } from "../../agent/process/provisioning/files.js";
 import { absentIsNull } from "../../storage/disk.js";
 import type { Feature } from "../feature.js";
 import { rotationAgent } from "./agent/feature.js";
@@ -19,11 +19,11 @@ export const rotation: Feature = {
       // Only the running feature creates these files, so no failover has to look at a volume that may have stalled.
       areChanging: once(async () => (await exists(rotationFiles.staged)) || exists(rotationFiles.peerKeys)),
       async open() {
-        const { CredentialFiles } = await import("./process/credential-files.js");
+        const { CredentialFiles } = await import("./adapters/credential-files.js");
         return new CredentialFiles(agent, server, provisioning, runTask);
       },
       async openSecurer() {
-        const { NodeSecurer } = await import("./process/securer.js");
+        const { NodeSecurer } = await import("./adapters/securer.js");
         return new NodeSecurer(agent, server, provisioning, runTask);
       },
     },

@@ -10,7 +10,7 @@ export const upgrade: Feature = {
   agent: upgradeAgent,
   adapter({ agent: { config }, runTask }) {
     if (!modeOf(config()).hasData) return {};
-    return { upgrade: async () => (await import("./process/access.js")).upgradeAccess(config, runTask) };
+    return { upgrade: async () => (await import("./adapters/access.js")).upgradeAccess(config, runTask) };
   },
   tasks: () => import("./tasks/table.js"),
   cli: () => import("./cli/program.js"),

@@ -23,7 +23,7 @@ import {
   timelineOf,
 } from "../formats/wal-chain.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
-import type { ArchiveRequest, ArchiveState } from "../standby/types.js";
+import type { ArchiveRequest, ArchiveState } from "../standby-cluster/types.js";
 import type { ArchiveAnswer, TimelineRange } from "../wal/archived-timelines.js";
 import { isBypassed, readHistory, withoutUnreached } from "../wal/timeline-history.js";
 

@@ -3,7 +3,7 @@ import { createHash, createHmac, pbkdf2 } from "node:crypto";
 import { lookup, lookupService } from "node:dns/promises";
 import { networkInterfaces } from "node:os";
 import { promisify } from "node:util";
-import { splitAddress } from "../../control/api/view.js";
+import { splitAddress } from "../../control/diagnosis/view.js";
 import type { Client } from "../../control/hba/clients.js";
 import { networkBits, networkContains } from "../../control/hba/network.js";
 import { anyHashMethods, type HbaRule, passwordMethods } from "../../control/hba/rules.js";

@@ -1,6 +1,6 @@
 /** Predicts whether this node of a standby cluster would admit the upstream's nodes after a swap. */
 import { decidingRules } from "../../control/hba/clients.js";
-import { wayBack } from "../../control/standby/outlook.js";
+import { wayBack } from "../../control/standby-cluster/outlook.js";
 import type { Member } from "../../control/state/member.js";
 import { type Finding, warning } from "../../control/values/findings.js";
 import type { Inspect } from "../access/types.js";

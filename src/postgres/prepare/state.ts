@@ -59,7 +59,7 @@ const postponedFile = "rejoin.postponed";
 const noteFile = (ending: Ending) => `rejoin.${ending}`;
 /**
  * Written by each agent for the vote-only agent that runs while the server is down
- * (src/agent/process/vote-only-config.ts).
+ * (src/agent/adapters/vote-only-config.ts).
  */
 export const voteOnlyFile = "rejoin.agent";
 

@@ -1,7 +1,7 @@
 // Decides how long the cluster gets to notice its faults before doctor is asked.
 
 import { waitUntil } from "../../../src/cli/client/wait-until.js";
-import { failoverOutlook } from "../../../src/control/api/outlook.js";
+import { failoverOutlook } from "../../../src/control/diagnosis/outlook.js";
 import type { NodeView } from "../../../src/control/view/node-view.js";
 import type { DoctorOptions } from "../options.js";
 import type { Stall } from "./lasting.js";

@@ -5,7 +5,7 @@ import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { renderConfig } from "../../../src/features/backups/process/config-file.js";
+import { renderConfig } from "../../../src/features/backups/adapters/config-file.js";
 import { archiveNow } from "../../../src/features/backups/tasks/archive-now.js";
 import { pgbackrest } from "../../../src/features/backups/tasks/pgbackrest.js";
 import { pgConfig } from "../../harness/installation.js";

@@ -6,8 +6,8 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node
 import { type AddressInfo, createServer } from "node:net";
 import { delimiter, join } from "node:path";
 import { after, before, test } from "node:test";
+import { renderConfig } from "../../../src/features/backups/adapters/config-file.js";
 import { readSettings } from "../../../src/features/backups/cli/settings.js";
-import { renderConfig } from "../../../src/features/backups/process/config-file.js";
 import { chooseExpiry } from "../../../src/features/backups/state/expiry.js";
 import { parseTarget } from "../../../src/features/backups/state/target.js";
 import { listingOf, readContents } from "../../../src/features/backups/tasks/contents.js";

@@ -6,7 +6,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSy
 import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { readConfig } from "../../../src/features/backups/process/config-file.js";
+import { readConfig } from "../../../src/features/backups/adapters/config-file.js";
 import { endAtOnce, serversIn } from "../../../src/postgres/os/processes.js";
 import { own, runTool, tryTool } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";

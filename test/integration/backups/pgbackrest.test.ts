@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import type { Repository } from "../../../src/features/backups/process/config-file.js";
+import type { Repository } from "../../../src/features/backups/adapters/config-file.js";
 import { withRepository } from "../../../src/features/backups/tasks/archive-files.js";
 import { readInfo } from "../../../src/features/backups/tasks/info.js";
 import { pgbackrest, requireAnswer } from "../../../src/features/backups/tasks/pgbackrest.js";

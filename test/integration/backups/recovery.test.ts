@@ -20,7 +20,7 @@ import {
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { detachDatabase } from "../../../src/cli/setup/detach-copy.js";
-import { renderConfig } from "../../../src/features/backups/process/config-file.js";
+import { renderConfig } from "../../../src/features/backups/adapters/config-file.js";
 import { listContents } from "../../../src/features/backups/state/listing.js";
 import { parseTarget } from "../../../src/features/backups/state/target.js";
 import { writeArchived } from "../../../src/features/backups/tasks/archive-files.js";

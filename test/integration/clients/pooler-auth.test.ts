@@ -11,7 +11,7 @@ import { findAgent } from "../../../src/cli/client/agent-client.js";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import type { Diagnosis } from "../../../src/control/api/diagnosis.js";
+import type { Diagnosis } from "../../../src/control/diagnosis/diagnosis.js";
 import { poolerPaths, userList } from "../../../src/features/proxy/cli/directory/files.js";
 import { poolerKeyDigest } from "../../../src/features/proxy/http/routes.js";
 import { TestPooler } from "../../clients/pooler.js";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
 import { loginEnvironment } from "../../../src/features/backups/tasks/node.js";
-import { PoolerRoles } from "../../../src/features/proxy/process/roles.js";
+import { PoolerRoles } from "../../../src/features/proxy/adapters/roles.js";
 import type { Statements } from "../../../src/postgres/access/types.js";
 import { withConnection } from "../../../src/postgres/client/connection.js";
 import { withParameters } from "../../../src/postgres/client/conninfo.js";

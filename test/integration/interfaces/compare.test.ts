@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import type { Diagnosis } from "../../../src/control/api/diagnosis.js";
+import type { Diagnosis } from "../../../src/control/diagnosis/diagnosis.js";
 import { headlinesOf, type Report } from "../../../src/features/compare/cli/report.js";
 import { differencesFile, saveDifferences } from "../../../src/storage/differences.js";
 import { own } from "../../harness/installation.js";

@@ -10,7 +10,7 @@ import { findAgent } from "../../../src/cli/client/agent-client.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freshFindings } from "../../../src/cli/inspect/doctor.js";
 import { releaseFindings } from "../../../src/cli/inspect/minor-releases.js";
-import type { Diagnosis } from "../../../src/control/api/diagnosis.js";
+import type { Diagnosis } from "../../../src/control/diagnosis/diagnosis.js";
 import { LocalChecks } from "../../../src/postgres/checks/local-checks.js";
 import { Authority } from "../../certificates.js";
 import { major, own, pgConfig } from "../../harness/installation.js";

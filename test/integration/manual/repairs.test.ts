@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { after } from "node:test";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import type { Diagnosis } from "../../../src/control/api/diagnosis.js";
+import type { Diagnosis } from "../../../src/control/diagnosis/diagnosis.js";
 import { endAtOnce, serversIn } from "../../../src/postgres/os/processes.js";
 import { bindir, major, own, runTool } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";

@@ -15,7 +15,7 @@ import { toCidr } from "../../../src/control/hba/network.js";
 import { asksNoMore, type HbaRule, passwordMethods } from "../../../src/control/hba/rules.js";
 import { splitRule, unquote } from "../../../src/control/hba/syntax.js";
 import type { Member } from "../../../src/control/state/member.js";
-import { RouteSources } from "../../../src/features/proxy/process/route-sources.js";
+import { RouteSources } from "../../../src/features/proxy/adapters/route-sources.js";
 import { withParameters } from "../../../src/postgres/client/conninfo.js";
 import { peerClients } from "../../../src/postgres/cluster-config/peer-clients.js";
 import { currentHba, loadableHba, proposedHba } from "../../../src/postgres/cluster-config/rules.js";

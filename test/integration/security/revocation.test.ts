@@ -1,4 +1,4 @@
-// Revocations on a running cluster. test/unit/agent/process/revocation.test.ts covers secrets and certificates.
+// Revocations on a running cluster. test/unit/agent/adapters/revocation.test.ts covers secrets and certificates.
 
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";

@@ -6,7 +6,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { inspectServer } from "../../../src/postgres/standby/remote.js";
+import { inspectServer } from "../../../src/postgres/standby-cluster/remote.js";
 import { createCluster } from "../../harness/cluster.js";
 import { failoverTimeoutMs } from "../../harness/scenario.js";
 import { findPlace, Server } from "../../harness/server.js";

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { expandHosts } from "../../../src/postgres/client/conninfo.js";
-import { inspectServer } from "../../../src/postgres/standby/remote.js";
+import { inspectServer } from "../../../src/postgres/standby-cluster/remote.js";
 import { failoverTimeoutMs, useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { followAdvice } from "../../support/advice.js";

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { findAgent } from "../../../src/cli/client/agent-client.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
-import type { Diagnosis } from "../../../src/control/api/diagnosis.js";
+import type { Diagnosis } from "../../../src/control/diagnosis/diagnosis.js";
 import type { Report } from "../../../src/features/compare/cli/report.js";
 import { proxySettingsFile, readProxySettings } from "../../../src/features/proxy/cli/directory/settings.js";
 import { waitFor } from "../../harness/wait.js";

@@ -11,7 +11,7 @@ import { after } from "node:test";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import type { Diagnosis } from "../../../src/control/api/diagnosis.js";
+import type { Diagnosis } from "../../../src/control/diagnosis/diagnosis.js";
 import type { HistoryEntry } from "../../../src/control/state/control-state.js";
 import { differencesFile, saveDifferences } from "../../../src/storage/differences.js";
 import { own, temporaryDirectory } from "../../harness/installation.js";

@@ -2,13 +2,13 @@
 
 import { noHooks } from "../../../src/control/config/hooks.js";
 import "../../support/features.js";
+import type { SupervisorLink } from "../../../src/agent/adapters/supervisor-link.js";
+import { systemClock } from "../../../src/agent/adapters/system-clock.js";
 import { type DriverOptions, RaftDriver } from "../../../src/agent/consensus/raft-driver.js";
 import { compactEvery } from "../../../src/agent/consensus/raft-settings.js";
 import { controlMachine } from "../../../src/agent/consensus/state-machine.js";
 import type { NodeContext } from "../../../src/agent/context.js";
 import type { SharedLease } from "../../../src/agent/link.js";
-import type { SupervisorLink } from "../../../src/agent/process/supervisor-link.js";
-import { systemClock } from "../../../src/agent/process/system-clock.js";
 import type { Clock } from "../../../src/agent/runtime/clock.js";
 import { Logger } from "../../../src/agent/runtime/logger.js";
 import { type AgentConfig, assumedSettings } from "../../../src/control/config/agent-config.js";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
+import { partScope } from "../../../src/agent/adapters/part-scope.js";
 import { type AgentFeature, agentFeatures, once } from "../../../src/agent/features.js";
-import { partScope } from "../../../src/agent/process/part-scope.js";
 import { RunningFeatures } from "../../../src/agent/running-features.js";
 import { Containment } from "../../../src/agent/runtime/containment.js";
 import { Scheduler } from "../../../src/agent/runtime/scheduler.js";

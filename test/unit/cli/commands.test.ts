@@ -4,7 +4,7 @@ import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { saveVoteOnlyConfig } from "../../../src/agent/process/vote-only-config.js";
+import { saveVoteOnlyConfig } from "../../../src/agent/adapters/vote-only-config.js";
 import { splitHostPort } from "../../../src/cli/client/address.js";
 import { findAgent, readView } from "../../../src/cli/client/agent-client.js";
 import { askSocket } from "../../../src/cli/client/agent-socket.js";

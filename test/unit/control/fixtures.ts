@@ -1,8 +1,8 @@
 /** Small builders for the tests of the control plane: a cluster that is driven by real commands only. */
 import "../../support/features.js";
 import assert from "node:assert/strict";
-import { completeFindings } from "../../../src/control/api/older-releases.js";
 import { applyCommand } from "../../../src/control/consensus/state.js";
+import { completeFindings } from "../../../src/control/diagnosis/older-releases.js";
 import type { LeaderInput, NodeInput } from "../../../src/control/failover/decisions.js";
 import type { Gossip } from "../../../src/control/peers/gossip.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";

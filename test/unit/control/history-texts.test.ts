@@ -2,15 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { recordArchiveGap } from "../../../src/agent/server/history-notes.js";
-import { completeView } from "../../../src/control/api/older-releases.js";
 import { decodeCommand, decodeState, encodeCommand, encodeState } from "../../../src/control/consensus/codec.js";
+import { completeView } from "../../../src/control/diagnosis/older-releases.js";
 import type { ControlState, HistoryFact } from "../../../src/control/state/control-state.js";
 import type { CommandBody } from "../../../src/control/state/entries.js";
 import * as texts from "../../../src/control/state/history-texts.js";
 import { unable } from "../../../src/control/values/unable.js";
 import { primaryView } from "../http/fake-view.js";
 import { type Cluster, steadyCluster } from "./fixtures.js";
-import { current, standbyCluster } from "./standby/builders.js";
+import { current, standbyCluster } from "./standby-cluster/builders.js";
 
 type Body = Extract<CommandBody, { type: "notice" | "cancelHandover" | "promoteCluster" }>;
 

@@ -1,6 +1,6 @@
 /** A view of a healthy three-node cluster a, b, c with a as the primary, as node `name` sees it; tests change it. */
 import "../../support/features.js";
-import { completeFindings } from "../../../src/control/api/older-releases.js";
+import { completeFindings } from "../../../src/control/diagnosis/older-releases.js";
 import { factsOf } from "../../../src/control/values/findings.js";
 import type { MemberView, NodeView } from "../../../src/control/view/node-view.js";
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { installNodeConfig, nodeRepository } from "../../../src/features/backups/process/config-file.js";
+import { installNodeConfig, nodeRepository } from "../../../src/features/backups/adapters/config-file.js";
 import { StartFallback } from "../../../src/postgres/cluster-config/fallback.js";
 import { isReadByBaseBackup } from "../../../src/postgres/prepare/clone-obstacles.js";
 import { migrateSecrets } from "../../../src/storage/index.js";

@@ -4,16 +4,16 @@ import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { ChangedSettings } from "../../../src/agent/config/changed-settings.js";
-import { Staging, type StagingOptions } from "../../../src/agent/generation/staging.js";
 import {
   credentialFiles,
   readClusterFacts,
   readManualNode,
   readSecuring,
-} from "../../../src/agent/process/provisioning/files.js";
-import { systemStore } from "../../../src/agent/process/system-store.js";
-import { readVoteOnlyConfig } from "../../../src/agent/process/vote-only-config.js";
+} from "../../../src/agent/adapters/provisioning/files.js";
+import { systemStore } from "../../../src/agent/adapters/system-store.js";
+import { readVoteOnlyConfig } from "../../../src/agent/adapters/vote-only-config.js";
+import { ChangedSettings } from "../../../src/agent/config/changed-settings.js";
+import { Staging, type StagingOptions } from "../../../src/agent/generation/staging.js";
 import { RestartInPlace, type RestartInPlaceOptions } from "../../../src/agent/server/restart-in-place.js";
 import { RestartSchedule, type RestartScheduleOptions } from "../../../src/agent/server/restart-schedule.js";
 import { recordedPeers, recordVariables } from "../../../src/cli/container/creation-variables.js";
@@ -23,8 +23,8 @@ import { nodeEnvironmentFile, parseEnvironment, readPlan } from "../../../src/cl
 import type { AgentConfig } from "../../../src/control/config/agent-config.js";
 import { checkUpstream } from "../../../src/control/consensus/codec.js";
 import { originsFile, parseOrigins } from "../../../src/control/retention/origins.js";
-import { comparisonAccess } from "../../../src/features/compare/process/access.js";
-import { CredentialFiles } from "../../../src/features/rotation/process/credential-files.js";
+import { comparisonAccess } from "../../../src/features/compare/adapters/access.js";
+import { CredentialFiles } from "../../../src/features/rotation/adapters/credential-files.js";
 import { undoUpgrade } from "../../../src/features/upgrade/tasks/journal.js";
 import { Workspace } from "../../../src/features/upgrade/tasks/workspace.js";
 import { StartFallback } from "../../../src/postgres/cluster-config/fallback.js";
@@ -34,7 +34,7 @@ import { swapData } from "../../../src/postgres/generation/swap.js";
 import { readClonePhase, readJournal, removeJournal } from "../../../src/postgres/prepare/journal.js";
 import { readSavedNode } from "../../../src/postgres/prepare/saved-node.js";
 import * as rejoin from "../../../src/postgres/prepare/state.js";
-import { upstreamFile } from "../../../src/postgres/standby/input.js";
+import { upstreamFile } from "../../../src/postgres/standby-cluster/input.js";
 import { readTablespaceRecords } from "../../../src/postgres/volumes/records.js";
 import { migrateSecrets, readSuperseded } from "../../../src/storage/index.js";
 import { readTextSync } from "../../../src/storage/limited-read.js";

@@ -3,7 +3,7 @@ import "../../support/features.js";
 import assert from "node:assert/strict";
 import { readdirSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
-import { nodeRepository, readConfig } from "../../../src/features/backups/process/config-file.js";
+import { nodeRepository, readConfig } from "../../../src/features/backups/adapters/config-file.js";
 import type { RestorePlan } from "../../../src/features/backups/state/plan.js";
 import { ArchiveListings } from "../../../src/features/backups/tasks/archive-listing.js";
 import { readNewestEntry, recordedDamage, recordedPeriods } from "../../../src/features/backups/tasks/catalog.js";

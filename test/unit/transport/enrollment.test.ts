@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import fc from "fast-check";
-import { checkExpiry } from "../../../src/agent/process/readiness-probes.js";
+import { checkExpiry } from "../../../src/agent/adapters/readiness-probes.js";
 import { unable } from "../../../src/control/values/unable.js";
 import { requestEnrollment } from "../../../src/transport/enrollment.js";
 import { rpcRequest, type TlsFiles } from "../../../src/transport/index.js";

@@ -1,6 +1,6 @@
 /** What the steps of a rolling restart need to know about the servers. Gossip can be late, so each node is asked. */
 
-import { completeView } from "../../../control/api/older-releases.js";
+import { completeView } from "../../../control/diagnosis/older-releases.js";
 import { activeOperation, nextOperationId } from "../../../control/operations/progress.js";
 import { isAutomatic } from "../../../control/server/updates.js";
 import type { StepReport } from "../../../control/state/operations/record.js";

@@ -1,6 +1,6 @@
 /** The steps of a rolling restart. `plan.ts` puts them in order. */
 
-import { describeUnfinishedSwitchover, switchoverTimeline } from "../../../control/api/switchover-timeline.js";
+import { describeUnfinishedSwitchover, switchoverTimeline } from "../../../control/diagnosis/switchover-timeline.js";
 import type { HistoryEntry } from "../../../control/state/control-state.js";
 import type { RestartBaseline, RestartPlan, RestartStep } from "../../../control/state/operations/rolling-restart.js";
 import { compareLsn } from "../../../control/values/lsn.js";

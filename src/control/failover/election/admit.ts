@@ -9,7 +9,7 @@
 import type { NodeId } from "../../../raft/types.js";
 import { predatesGeneration } from "../../generation/rules.js";
 import { isBehind } from "../../peers/heard.js";
-import { continuesOrigin } from "../../standby/origin.js";
+import { continuesOrigin } from "../../standby-cluster/origin.js";
 import type { ControlState } from "../../state/control-state.js";
 import type { Member } from "../../state/member.js";
 import type { Position, Promotion } from "../../state/promotion.js";

@@ -2,7 +2,7 @@
 
 import type { NodeId } from "../../../raft/types.js";
 import { hasSet, neededPositions } from "../../durability/rules.js";
-import { continuesOrigin } from "../../standby/origin.js";
+import { continuesOrigin } from "../../standby-cluster/origin.js";
 import type { ControlState } from "../../state/control-state.js";
 import type { Member } from "../../state/member.js";
 import type { Recruit } from "../../state/promotion.js";

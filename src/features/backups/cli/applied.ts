@@ -3,7 +3,7 @@ import type { ChangeResult } from "../../../agent/config/messages.js";
 import { type AgentClient, memberNamed, readView } from "../../../cli/client/agent-client.js";
 import { waitUntil } from "../../../cli/client/wait-until.js";
 import { CliError, exitCodes } from "../../../cli/errors.js";
-import { isAgentAlive } from "../../../control/api/outlook.js";
+import { isAgentAlive } from "../../../control/diagnosis/outlook.js";
 
 const limitMs = 300_000;
 const pollMs = 200;

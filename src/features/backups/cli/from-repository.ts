@@ -7,7 +7,7 @@ import type { Rejoin } from "../../../postgres/prepare/rejoin.js";
 import type { RepositoryJob } from "../../../postgres/prepare/repository.js";
 import { incoming } from "../../../postgres/prepare/spaces.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import { configFileName } from "../state/shell-commands.js";
 import { cloneFromRepository, walSinceBackup } from "../tasks/clone.js";
 

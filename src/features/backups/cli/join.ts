@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { findAgent, type TargetOptions } from "../../../cli/client/agent-client.js";
 import { type CloneOptions, requireRoomToClone } from "../../../postgres/bootstrap/clone.js";
-import { installNodeConfig } from "../process/config-file.js";
+import { installNodeConfig } from "../adapters/config-file.js";
 import { configFileName } from "../state/shell-commands.js";
 import { cloneFromRepository, walSinceBackup } from "../tasks/clone.js";
 import { requireSupported } from "../tasks/pgbackrest.js";

@@ -7,7 +7,7 @@ import { readStartSettings } from "../../../postgres/config/start-settings.js";
 import { changeSettingsFile } from "../../../postgres/formats/config-file.js";
 import { replaceFileDurably } from "../../../storage/durable-file.js";
 import { readTextSync } from "../../../storage/limited-read.js";
-import { nodeRepository, readConfig } from "../process/config-file.js";
+import { nodeRepository, readConfig } from "../adapters/config-file.js";
 import { configOption } from "../state/shell-commands.js";
 
 export const leaving: LeavingFeature = {

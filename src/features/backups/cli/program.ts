@@ -13,7 +13,7 @@ import { collect, keywordOption } from "../../../cli/options/values.js";
 import { printOutcome } from "../../../cli/output/outcome.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import type { CliPart } from "../../feature.js";
-import { nodeRepository } from "../process/config-file.js";
+import { nodeRepository } from "../adapters/config-file.js";
 import type { BackupKind } from "../state/record.js";
 import { backupReport, describeBackups } from "../state/view.js";
 import type { JobFlags } from "./jobs.js";

@@ -7,7 +7,7 @@ import { runRestart } from "../../../cli/manage/restart.js";
 import { agentOf, type ChangeFlags, changeOf } from "../../../cli/options/options.js";
 import { printable } from "../../../cli/output/formats.js";
 import { isAgreed, type Terminal } from "../../../cli/output/terminal.js";
-import { isAgentAlive } from "../../../control/api/outlook.js";
+import { isAgentAlive } from "../../../control/diagnosis/outlook.js";
 import type { NodeView } from "../../../control/view/node-view.js";
 import type { ArchiveSettings, Survey } from "../agent/access.js";
 import { defaultArchiveTimeout } from "../state/kept-settings.js";

@@ -7,7 +7,7 @@ import { mkdtemp, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { removeTree } from "../../../storage/deletion.js";
-import { type Repository, readConfig, renderConfig } from "../process/config-file.js";
+import { type Repository, readConfig, renderConfig } from "../adapters/config-file.js";
 import type { RepositorySettings } from "../state/repository.js";
 import { pgbackrest, type RunOptions } from "./pgbackrest.js";
 

@@ -4,7 +4,7 @@
  * restore without a cluster, can then begin with those.
  */
 import * as v from "valibot";
-import { isSftp, type Repository } from "../process/config-file.js";
+import { isSftp, type Repository } from "../adapters/config-file.js";
 import { type Directories, type DirectoryListing, ListingNeeded } from "../state/segments.js";
 import { type ArchivedFile, listArchive, readIfArchived, writeArchived } from "./archive-files.js";
 import type { DatabaseIdentity } from "./info.js";

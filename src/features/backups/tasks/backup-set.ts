@@ -1,6 +1,6 @@
 /** The databases and tablespaces in one backup. */
 import * as v from "valibot";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
 import { earlierBackupHint, type RestorePlan } from "../state/plan.js";
 import { doubtAnnotation } from "./info.js";

@@ -8,7 +8,7 @@ import { oneRow, withConnection } from "../../../postgres/client/connection.js";
 import { scratchPrefix } from "../../../postgres/directory/strays.js";
 import { describeDoubtful, nameDatabases } from "../../../postgres/prepare/doubtful-databases.js";
 import { readHistory } from "../../../postgres/wal/timeline-history.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import { type BackupSet, isOnHistory } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";
 import type { BackupKind, JobResult } from "../state/record.js";

@@ -5,7 +5,7 @@
 import * as v from "valibot";
 import { normalizeLsn } from "../../../control/values/lsn.js";
 import { timelineName } from "../../../postgres/formats/wal-chain.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import type { Period, WalDamage } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";
 import { type ArchivedFile, readArchived, writeArchived } from "./archive-files.js";

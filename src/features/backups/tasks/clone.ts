@@ -9,7 +9,7 @@ import { findMissingSegment, segmentName } from "../../../postgres/formats/wal-c
 import { readWalOf } from "../../../postgres/prepare/source.js";
 import { runTool } from "../../../postgres/server/tools.js";
 import { writeHistories } from "../../../postgres/wal/timeline-history.js";
-import { nodeRepository, type Repository } from "../process/config-file.js";
+import { nodeRepository, type Repository } from "../adapters/config-file.js";
 import { backupsOn, type History, reachOf, segmentAt, timelineOfSegment } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";
 import { planFrom, type RestorePlan } from "../state/plan.js";

@@ -2,7 +2,7 @@
 
 import { parseLsn } from "../../../control/values/lsn.js";
 import { segmentName, timelineName, timelineOf } from "../../../postgres/formats/wal-chain.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import {
   type Branch,
   groupPeriods,

@@ -6,7 +6,7 @@ import { readControlFile } from "../../../postgres/formats/control-file.js";
 import { doubtfulInWal } from "../../../postgres/formats/copied-database.js";
 import { Pages } from "../../../postgres/formats/record-scan.js";
 import { segmentName } from "../../../postgres/formats/wal-chain.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import type { BackupSet } from "../state/contents.js";
 import { withScratch } from "./archive-files.js";
 import { pgbackrest } from "./pgbackrest.js";

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { timelineName } from "../../../postgres/formats/wal-chain.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import { commonArguments, programDirectory } from "./pgbackrest.js";
 
 /** In the copy, so that a fetched segment is on the same file system as pg_wal. */

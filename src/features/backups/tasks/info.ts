@@ -1,7 +1,7 @@
 /** The result of `pgbackrest info`. */
 import * as v from "valibot";
 import { timelineOf } from "../../../postgres/formats/wal-chain.js";
-import { isSftp, type Repository, readConfig } from "../process/config-file.js";
+import { isSftp, type Repository, readConfig } from "../adapters/config-file.js";
 import type { BackupSet } from "../state/contents.js";
 import { backupKinds } from "../state/record.js";
 import { failure, pgbackrest, type RunOptions } from "./pgbackrest.js";

@@ -9,7 +9,7 @@ import { type ConfigLine, isInclude, readConfigTree } from "../../../postgres/co
 import { timelineName } from "../../../postgres/formats/wal-chain.js";
 import { replaceFileDurably } from "../../../storage/durable-file.js";
 import { readText } from "../../../storage/limited-read.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
 import type { RestorePlan } from "../state/plan.js";
 import { readIfArchived, writeArchived } from "./archive-files.js";

@@ -8,7 +8,7 @@ import { hidden } from "../../../control/config/secrets.js";
 import { type Finding, warning } from "../../../control/values/findings.js";
 import { stallVariable } from "../../../postgres/os/stall-guard.js";
 import { runTool, ToolError } from "../../../postgres/server/tools.js";
-import { isSftp, type Repository, readConfig } from "../process/config-file.js";
+import { isSftp, type Repository, readConfig } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
 import { hostCheckOption, isSecretOption } from "../state/repository.js";
 

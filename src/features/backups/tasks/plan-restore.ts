@@ -7,7 +7,7 @@ import type { Lsn } from "../../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../../control/values/lsn.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
 import { segmentName } from "../../../postgres/formats/wal-chain.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import { backupsOn, type History, segmentAt, segmentStart, timelineOfSegment } from "../state/contents.js";
 import { choosePlan, type RestorePlan, type Stop, unreachable } from "../state/plan.js";
 import type { RestoreTarget, Wish } from "../state/target.js";

@@ -26,7 +26,7 @@ import {
 import { removeTreeSync } from "../../../storage/deletion.js";
 import { fsyncDirectory, replaceFileDurably } from "../../../storage/durable-file.js";
 import { errorCode } from "../../../storage/errors.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
 import type { RestorePlan } from "../state/plan.js";
 import { listArchive, readArchived } from "./archive-files.js";

@@ -13,7 +13,7 @@ import { readControlFile } from "../../../postgres/formats/control-file.js";
 import { segmentOf } from "../../../postgres/formats/wal-chain.js";
 import type { Settings } from "../../../postgres/server/isolation.js";
 import type { Bytes } from "../../../postgres/server/tools.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
 import { describeDamage, describeDoubt, isOffered } from "../state/listing.js";
 import { type RestorePlan, unreachable } from "../state/plan.js";

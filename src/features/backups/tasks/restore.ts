@@ -8,7 +8,7 @@ import { changeSettingsFile } from "../../../postgres/formats/config-file.js";
 import { endAtOnce, serversIn } from "../../../postgres/os/processes.js";
 import type { Bytes } from "../../../postgres/server/tools.js";
 import { emptyDirectory } from "../../../storage/deletion.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
 import { earlierBackupHint, type RestorePlan } from "../state/plan.js";
 import { withScratch } from "./archive-files.js";

@@ -3,7 +3,7 @@
 import { formatLibraries, namesLibrary } from "../../../postgres/config/settings.js";
 import { parseList, readStartSettings } from "../../../postgres/config/start-settings.js";
 import { type Bytes, syncDataDirectory } from "../../../postgres/server/tools.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import type { RestorePlan } from "../state/plan.js";
 import { objectsIn } from "./backup-set.js";
 import { fetchOutsideFiles, restoreOutsideFiles } from "./outside-files.js";

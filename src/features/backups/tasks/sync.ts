@@ -5,7 +5,7 @@ import { oneRow, withConnection } from "../../../postgres/client/connection.js";
 import { timelineName } from "../../../postgres/formats/wal-chain.js";
 import { timelinesInArchive } from "../../../postgres/wal/chosen-timeline.js";
 import { readHistory } from "../../../postgres/wal/timeline-history.js";
-import { type Repository, readConfig } from "../process/config-file.js";
+import { type Repository, readConfig } from "../adapters/config-file.js";
 import type { StoredDatabase, WalDamage } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";
 import { chooseExpiry, type Retention } from "../state/expiry.js";

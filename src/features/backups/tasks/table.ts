@@ -1,7 +1,7 @@
 /** The tasks of `BackupAccess`. */
 
 import { join } from "node:path";
-import type { TaskContext } from "../../../agent/process/tasks/features.js";
+import type { TaskContext } from "../../../agent/adapters/tasks/features.js";
 import { parseBoolean } from "../../../control/config/parameters.js";
 import { readStartSettings } from "../../../postgres/config/start-settings.js";
 import type { ArchiveSetting, ArchiveSettings, Listing, Probe, SyncRequest } from "../agent/access.js";
@@ -51,7 +51,7 @@ export const tasks = {
 
 type OwnTasks = typeof tasks;
 
-declare module "../../../agent/process/tasks/table.js" {
+declare module "../../../agent/adapters/tasks/table.js" {
   interface Tasks extends OwnTasks {}
 }
 

@@ -7,7 +7,7 @@ import { withParameters } from "../../../postgres/client/conninfo.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
 import { runTool, ToolError } from "../../../postgres/server/tools.js";
 import { removeTree } from "../../../storage/deletion.js";
-import type { Repository } from "../process/config-file.js";
+import type { Repository } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
 import type { JobResult } from "../state/record.js";
 import { objectsIn } from "./backup-set.js";

@@ -6,7 +6,7 @@
 import type { NodeContext } from "../../../agent/context.js";
 import { waitUntil, withTimeout } from "../../../agent/runtime/clock.js";
 import { type Finding, findingOf, isProblem, skipped, warning } from "../../../control/values/findings.js";
-import type { LoginLimits, PoolerRoles } from "../process/roles.js";
+import type { LoginLimits, PoolerRoles } from "../adapters/roles.js";
 import { poolerRoleName } from "../state/keys.js";
 import { anySuccessor, type CheckAnswer, type CheckRequest } from "../state/route.js";
 import type { RosterEntry } from "./roster.js";

@@ -10,7 +10,7 @@ import { describeError } from "../../../control/errors.js";
 import { nodeConfig } from "../../../control/state/config.js";
 import { currentHolder, memberById } from "../../../control/state/queries.js";
 import type { LocalServer } from "../../../postgres/types.js";
-import type { PoolerRoles } from "../process/roles.js";
+import type { PoolerRoles } from "../adapters/roles.js";
 import { poolerKeyId, poolerRoleName } from "../state/keys.js";
 import type { Route } from "../state/route.js";
 import { lookupRule, ordinaryRoles, type PoolerLookup, poolerMethods } from "../state/rules.js";

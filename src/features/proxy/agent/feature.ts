@@ -5,8 +5,8 @@ import { type AgentFeature, once } from "../../../agent/features.js";
 import type { ControlState } from "../../../control/state/control-state.js";
 import type { Member } from "../../../control/state/member.js";
 import { currentHolder, memberById } from "../../../control/state/queries.js";
-import type { PoolerRoles } from "../process/roles.js";
-import type { RouteSources } from "../process/route-sources.js";
+import type { PoolerRoles } from "../adapters/roles.js";
+import type { RouteSources } from "../adapters/route-sources.js";
 import type { LockoutQuestion, Prediction } from "../state/lockouts.js";
 import { type PoolerLookup, withLookupRules } from "../state/rules.js";
 

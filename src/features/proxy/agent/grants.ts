@@ -7,7 +7,7 @@
 import type { NodeContext } from "../../../agent/context.js";
 import { describeError } from "../../../control/errors.js";
 import { type Finding, warning } from "../../../control/values/findings.js";
-import type { PoolerRoles } from "../process/roles.js";
+import type { PoolerRoles } from "../adapters/roles.js";
 import { poolerRoleName } from "../state/keys.js";
 
 export type GrantAccess = Pick<PoolerRoles, "catalogVersion" | "missingGrants" | "grant">;

@@ -7,7 +7,7 @@ import { describeError } from "../../../control/errors.js";
 import type { HbaRule } from "../../../control/hba/rules.js";
 import { type Finding, isProblem, skipped, warning } from "../../../control/values/findings.js";
 import { Queue } from "../../../storage/queue.js";
-import type { RouteSources } from "../process/route-sources.js";
+import type { RouteSources } from "../adapters/route-sources.js";
 import type { KnownProxy, LockoutQuestion, Prediction } from "../state/lockouts.js";
 import type { RouteRule } from "../state/route.js";
 

@@ -2,7 +2,7 @@
 
 import type { NodeContext } from "../../../agent/context.js";
 import type { NodeView } from "../../../control/view/node-view.js";
-import type { RouteSources } from "../process/route-sources.js";
+import type { RouteSources } from "../adapters/route-sources.js";
 import { noteReplay, type ReplayProgress, readLagLimitMs, type StandbyClients } from "../state/keeping-up.js";
 import type { RouteNode, RouteRule } from "../state/route.js";
 

@@ -6,7 +6,7 @@ import { CommandError } from "../../../agent/errors.js";
 import type { FeatureMember } from "../../../agent/features.js";
 import { sleep } from "../../../agent/runtime/clock.js";
 import type { OptionalPart } from "../../../agent/runtime/containment.js";
-import { splitAddress } from "../../../control/api/view.js";
+import { splitAddress } from "../../../control/diagnosis/view.js";
 import type { Member } from "../../../control/state/member.js";
 import { currentHolder, isElectable, isReleased, memberById } from "../../../control/state/queries.js";
 import { type Finding, skipped, warning } from "../../../control/values/findings.js";

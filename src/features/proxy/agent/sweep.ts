@@ -5,7 +5,7 @@
 
 import type { NodeContext } from "../../../agent/context.js";
 import { describeError } from "../../../control/errors.js";
-import type { PoolerRoles } from "../process/roles.js";
+import type { PoolerRoles } from "../adapters/roles.js";
 import { poolerRoleName } from "../state/keys.js";
 
 export interface PoolerSweepOptions extends Pick<NodeContext, "state" | "clock" | "log"> {

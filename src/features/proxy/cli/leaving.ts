@@ -5,7 +5,7 @@ import type { LeavingFeature, LeavingScope } from "../../../cli/features.js";
 import { deleteOwnFiles } from "../../../cli/leave/own-files.js";
 import type { Row } from "../../../postgres/access/types.js";
 import { readFileIfThere } from "../../../storage/durable-file.js";
-import { PoolerRoles } from "../process/roles.js";
+import { PoolerRoles } from "../adapters/roles.js";
 import { proxyDirectory } from "./directory/default.js";
 import { emptyLocalIni, poolerPaths, readControllerSettings } from "./directory/files.js";
 import { haproxyPaths, listeners } from "./directory/haproxy-files.js";

@@ -1,6 +1,6 @@
 /** Predicts lock-outs. With thousands of rules and hundreds of proxies, that can take longer than a lease. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { TaskContext } from "../../../agent/process/tasks/features.js";
+import type { TaskContext } from "../../../agent/adapters/tasks/features.js";
 import {
   describeLockouts,
   type KnownProxy,
@@ -31,6 +31,6 @@ async function predictLockouts(
 
 type OwnTasks = typeof tasks;
 
-declare module "../../../agent/process/tasks/table.js" {
+declare module "../../../agent/adapters/tasks/table.js" {
   interface Tasks extends OwnTasks {}
 }

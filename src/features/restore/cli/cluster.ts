@@ -8,7 +8,7 @@ import { CliError, exitCodes } from "../../../cli/errors.js";
 import { runOperation } from "../../../cli/operations/run.js";
 import { printable } from "../../../cli/output/formats.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../../../cli/output/terminal.js";
-import { isAgentAlive } from "../../../control/api/outlook.js";
+import { isAgentAlive } from "../../../control/diagnosis/outlook.js";
 import { describeError } from "../../../control/errors.js";
 import { exclusionOf } from "../../../control/operations/conflict.js";
 import { compareLsn } from "../../../control/values/lsn.js";

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { CliError } from "../../../cli/errors.js";
 import { serverMajor } from "../../../cli/node/preconditions.js";
 import { readSavedNode } from "../../../postgres/prepare/saved-node.js";
-import type { Repository } from "../../backups/process/config-file.js";
+import type { Repository } from "../../backups/adapters/config-file.js";
 import type { RestorePlan } from "../../backups/state/plan.js";
 import type { Wish } from "../../backups/state/target.js";
 import { clusterIdOf } from "../../backups/tasks/node.js";

@@ -9,7 +9,7 @@ import { databaseOf, findPassword, withParameters } from "../../../postgres/clie
 import { replicationRoleSql } from "../../../postgres/client/replication-role.js";
 import { scramVerifier } from "../../../postgres/client/scram.js";
 import type { RestoredCopy } from "../../backups/tasks/recovery.js";
-import { PoolerRoles } from "../../proxy/process/roles.js";
+import { PoolerRoles } from "../../proxy/adapters/roles.js";
 import type { OwnRole } from "./types.js";
 
 export interface Fitting {

@@ -18,7 +18,7 @@ import { type Bytes, syncDataDirectory } from "../../../postgres/server/tools.js
 import type { RejoinIntent } from "../../../postgres/start-orders.js";
 import { removeTree, removeTreeSync } from "../../../storage/deletion.js";
 import { removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
-import type { Repository } from "../../backups/process/config-file.js";
+import type { Repository } from "../../backups/adapters/config-file.js";
 import { BackupError } from "../../backups/state/errors.js";
 import type { RestorePlan } from "../../backups/state/plan.js";
 import { objectsIn } from "../../backups/tasks/backup-set.js";

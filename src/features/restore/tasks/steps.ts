@@ -2,7 +2,7 @@
 
 import { mkdirSync } from "node:fs";
 import { dirname } from "node:path";
-import type { StepTaskContext, StepTasks } from "../../../agent/process/tasks/step-context.js";
+import type { StepTaskContext, StepTasks } from "../../../agent/adapters/tasks/step-context.js";
 import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { readOwnSetting } from "../../../postgres/config/settings.js";
 import { stagingDirectory, stagingNotes } from "../../../postgres/directory/places.js";
@@ -13,7 +13,7 @@ import { cleanShutdownLsn } from "../../../postgres/server/primary-start.js";
 import type { RejoinIntent } from "../../../postgres/start-orders.js";
 import { describeFiles, filesToArchive } from "../../../postgres/wal/archive-status.js";
 import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
-import { nodeRepository, type Repository } from "../../backups/process/config-file.js";
+import { nodeRepository, type Repository } from "../../backups/adapters/config-file.js";
 import { BackupError } from "../../backups/state/errors.js";
 import type { RestorePlan } from "../../backups/state/plan.js";
 import { requireSupported } from "../../backups/tasks/pgbackrest.js";

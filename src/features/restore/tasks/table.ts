@@ -6,6 +6,6 @@ export const stepTasks = { restore };
 
 type OwnTasks = typeof tasks;
 
-declare module "../../../agent/process/tasks/table.js" {
+declare module "../../../agent/adapters/tasks/table.js" {
   interface Tasks extends OwnTasks {}
 }

@@ -1,7 +1,7 @@
 /** Checks that a cluster can be rotated, and chooses the steps. It changes nothing. */
 
 import { OperationError } from "../../../agent/steps/step.js";
-import { isAgentAlive } from "../../../control/api/outlook.js";
+import { isAgentAlive } from "../../../control/diagnosis/outlook.js";
 import { exclusionOf } from "../../../control/operations/conflict.js";
 import { majorityOf } from "../../../control/state/queries.js";
 import type { MemberView, NodeView } from "../../../control/view/node-view.js";

@@ -1,6 +1,6 @@
 /** Checks that a cluster can be secured, and chooses the steps. It changes nothing. */
 import { OperationError } from "../../../agent/steps/step.js";
-import { isAgentAlive } from "../../../control/api/outlook.js";
+import { isAgentAlive } from "../../../control/diagnosis/outlook.js";
 import { exclusionOf } from "../../../control/operations/conflict.js";
 import type { NodeView } from "../../../control/view/node-view.js";
 import { type RotationPlan, type SecuringStage, securingStages } from "../state/operation.js";

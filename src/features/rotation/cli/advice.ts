@@ -1,6 +1,6 @@
 /** What `rotate` tells the operator, above all about the credentials that it cannot replace. */
 
-import { credentialFiles as files, rotationFiles } from "../../../agent/process/provisioning/files.js";
+import { credentialFiles as files, rotationFiles } from "../../../agent/adapters/provisioning/files.js";
 import { printable } from "../../../cli/output/formats.js";
 import { isStandbySlot } from "../../../control/state/standby.js";
 import type { NodeView } from "../../../control/view/node-view.js";

@@ -1,7 +1,7 @@
 /** The commands `secure` and `rotate`. */
 
 import { Argument, type Command, Option } from "commander";
-import { credentialFiles } from "../../../agent/process/provisioning/files.js";
+import { credentialFiles } from "../../../agent/adapters/provisioning/files.js";
 import { CliError } from "../../../cli/errors.js";
 import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/options/options.js";
 import { seconds } from "../../../cli/options/values.js";

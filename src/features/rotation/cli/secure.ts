@@ -1,5 +1,5 @@
 /** `secure`: gives a running cluster the credentials that `setup` creates. */
-import { credentialsDirectory, credentialFiles as files } from "../../../agent/process/provisioning/files.js";
+import { credentialsDirectory, credentialFiles as files } from "../../../agent/adapters/provisioning/files.js";
 import { type AgentClient, readInformedView } from "../../../cli/client/agent-client.js";
 import { rethrowForCli } from "../../../cli/operations/errors.js";
 import { runOperation } from "../../../cli/operations/run.js";

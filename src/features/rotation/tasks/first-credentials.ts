@@ -2,16 +2,16 @@
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import * as v from "valibot";
-import { loadCredentials } from "../../../agent/process/credentials.js";
+import { loadCredentials } from "../../../agent/adapters/credentials.js";
 import {
   credentialFiles as files,
   readClusterFacts,
   readSecuring,
   type Securing,
   securingFile,
-} from "../../../agent/process/provisioning/files.js";
-import { parsePasswords } from "../../../agent/process/provisioning/password-file.js";
-import { splitAddress } from "../../../control/api/view.js";
+} from "../../../agent/adapters/provisioning/files.js";
+import { parsePasswords } from "../../../agent/adapters/provisioning/password-file.js";
+import { splitAddress } from "../../../control/diagnosis/view.js";
 import type { Member } from "../../../control/state/member.js";
 import { roleOf } from "../../../postgres/access/session-settings.js";
 import { databaseOf, findPassword, withParameters } from "../../../postgres/client/conninfo.js";

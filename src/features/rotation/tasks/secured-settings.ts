@@ -1,8 +1,8 @@
 /** The settings and pg_hba.conf entries that `secure` gives a server. Whatever its clients may depend on stays. */
-import { credentialFiles as files } from "../../../agent/process/provisioning/files.js";
-import { splitAddress } from "../../../control/api/view.js";
+import { credentialFiles as files } from "../../../agent/adapters/provisioning/files.js";
 import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { parseBoolean } from "../../../control/config/parameters.js";
+import { splitAddress } from "../../../control/diagnosis/view.js";
 import type { Member } from "../../../control/state/member.js";
 import { databaseOf, parseConninfo, withParameters } from "../../../postgres/client/conninfo.js";
 import { hbaBegin, hbaEnd, replicationRules, withHbaLines } from "../../../postgres/config/settings.js";

@@ -4,8 +4,7 @@ import { execFileSync } from "node:child_process";
 import { accessSync, constants, existsSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import pg from "pg";
-import { CommandError } from "../../../agent/errors.js";
-import { loadCredentials } from "../../../agent/process/credentials.js";
+import { loadCredentials } from "../../../agent/adapters/credentials.js";
 import {
   credentialsDirectory,
   credentialFiles as files,
@@ -15,9 +14,10 @@ import {
   readClusterFacts,
   readSecuring,
   securingFile,
-} from "../../../agent/process/provisioning/files.js";
-import { parsePasswords } from "../../../agent/process/provisioning/password-file.js";
-import { splitAddress } from "../../../control/api/view.js";
+} from "../../../agent/adapters/provisioning/files.js";
+import { parsePasswords } from "../../../agent/adapters/provisioning/password-file.js";
+import { CommandError } from "../../../agent/errors.js";
+import { splitAddress } from "../../../control/diagnosis/view.js";
 import { roleOf } from "../../../postgres/access/session-settings.js";
 import { readAuthFile } from "../../../postgres/checks/syntax.js";
 import { findPassword, withParameters } from "../../../postgres/client/conninfo.js";

@@ -8,8 +8,8 @@ import {
   readClusterFacts,
   readSecuring,
   securingUnfinished,
-} from "../../../agent/process/provisioning/files.js";
-import { parsePasswords } from "../../../agent/process/provisioning/password-file.js";
+} from "../../../agent/adapters/provisioning/files.js";
+import { parsePasswords } from "../../../agent/adapters/provisioning/password-file.js";
 import { modeOf } from "../../../agent/runtime/mode.js";
 import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { describeError } from "../../../control/errors.js";
@@ -166,6 +166,6 @@ export const tasks = {
 
 type OwnTasks = typeof tasks;
 
-declare module "../../../agent/process/tasks/table.js" {
+declare module "../../../agent/adapters/tasks/table.js" {
   interface Tasks extends OwnTasks {}
 }

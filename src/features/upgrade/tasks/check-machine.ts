@@ -12,7 +12,7 @@ import { fixedEntry } from "../../../postgres/directory/entries.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
 import { launcherVariable } from "../../../postgres/generation/binaries.js";
 import { runTool, ToolError } from "../../../postgres/server/tools.js";
-import { nodeRepository } from "../../backups/process/config-file.js";
+import { nodeRepository } from "../../backups/adapters/config-file.js";
 import { whyUnsupported } from "../../backups/tasks/pgbackrest.js";
 import { isShellSafe } from "./scratch-cluster.js";
 import type { NodeFiles, Problem } from "./types.js";

@@ -1,8 +1,8 @@
 /** The work of a major upgrade on each node. src/features/upgrade/agent orders it. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { loadCredentials } from "../../../agent/process/credentials.js";
-import type { StepTaskContext, StepTasks } from "../../../agent/process/tasks/step-context.js";
-import { splitAddress } from "../../../control/api/view.js";
+import { loadCredentials } from "../../../agent/adapters/credentials.js";
+import type { StepTaskContext, StepTasks } from "../../../agent/adapters/tasks/step-context.js";
+import { splitAddress } from "../../../control/diagnosis/view.js";
 import { describeError } from "../../../control/errors.js";
 import { stagingDirectory } from "../../../postgres/directory/places.js";
 import { rpcRequest } from "../../../transport/rpc-client.js";

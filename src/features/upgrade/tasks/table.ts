@@ -1,5 +1,5 @@
 /** The tasks of a major upgrade. */
-import type { TaskContext } from "../../../agent/process/tasks/features.js";
+import type { TaskContext } from "../../../agent/adapters/tasks/features.js";
 import { checkUpgrade } from "./check.js";
 import { majorUpgradeTasks } from "./steps.js";
 import type { CheckRequest } from "./types.js";
@@ -11,6 +11,6 @@ export const stepTasks = { majorUpgrade: majorUpgradeTasks };
 
 type OwnTasks = typeof tasks;
 
-declare module "../../../agent/process/tasks/table.js" {
+declare module "../../../agent/adapters/tasks/table.js" {
   interface Tasks extends OwnTasks {}
 }

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import {
   isPrimaryHealthy,
   isPrimaryStranded,
   type PrimaryHealthOptions,
 } from "../../../../src/agent/api/primary-health.js";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { Phase } from "../../../../src/control/state/promotion.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { gossip } from "../../control/fixtures.js";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import type { CommandError } from "../../../../src/agent/errors.js";
 import { Invitation, type Invited } from "../../../../src/agent/membership/invitation.js";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { Args, CommandContext } from "../../../../src/agent/requests/context.js";
 import type { CandidateAccess } from "../../../../src/agent/requests/host.js";
 import type { ControlState } from "../../../../src/control/state/control-state.js";

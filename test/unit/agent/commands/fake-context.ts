@@ -3,12 +3,12 @@
 import type { CommandName, ResultOf } from "../../../../src/agent/api/table.js";
 import { type AnyCommand, execute } from "../../../../src/agent/requests/command.js";
 import type { Args, CommandContext } from "../../../../src/agent/requests/context.js";
-import { standbyClusterView } from "../../../../src/agent/standby/view.js";
+import { standbyClusterView } from "../../../../src/agent/standby-cluster/view.js";
 import type { CommandBody } from "../../../../src/control/state/entries.js";
 import { currentHolder, nodeName } from "../../../../src/control/state/queries.js";
 import type { MemberView } from "../../../../src/control/view/node-view.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
-import { current, upstream } from "../../control/standby/builders.js";
+import { current, upstream } from "../../control/standby-cluster/builders.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { SteppedClock } from "../stepped-clock.js";
 import { commands } from "./all-commands.js";

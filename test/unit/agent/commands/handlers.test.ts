@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import type { CommandError } from "../../../../src/agent/errors.js";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { CommandContext } from "../../../../src/agent/requests/context.js";
 import type { ControlState } from "../../../../src/control/state/control-state.js";
 import { noDurability } from "../../../../src/control/state/durability.js";

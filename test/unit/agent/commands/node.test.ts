@@ -5,7 +5,7 @@ import type { Args } from "../../../../src/agent/requests/context.js";
 import type { Member } from "../../../../src/control/state/member.js";
 import { restartBlocker } from "../../../../src/control/values/findings.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
-import { current, standbyCluster, upstream } from "../../control/standby/builders.js";
+import { current, standbyCluster, upstream } from "../../control/standby-cluster/builders.js";
 import { type ContextFacts, demotedCluster, fakeContext, runCommand, switchingOver } from "./fake-context.js";
 
 interface Facts extends ContextFacts {

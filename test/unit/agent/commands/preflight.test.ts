@@ -13,7 +13,7 @@ import {
 } from "../../../../src/control/values/findings.js";
 import type { Status } from "../../../../src/raft/types.js";
 import { type Cluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
-import { standbyCluster, tagNofailover } from "../../control/standby/builders.js";
+import { standbyCluster, tagNofailover } from "../../control/standby-cluster/builders.js";
 import { type ContextFacts, fakeContext, runCommand } from "./fake-context.js";
 
 interface Facts extends Pick<ContextFacts, "members"> {

@@ -5,16 +5,20 @@ import { moveStandbyLeader, type RoleChange } from "../../../../src/agent/comman
 import type { Args } from "../../../../src/agent/requests/context.js";
 import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
-import { mayDiscard } from "../../../../src/control/standby/consent.js";
-import { type ClusterRole, NoAnswerError, type RemoteServer } from "../../../../src/control/standby/upstream.js";
+import { mayDiscard } from "../../../../src/control/standby-cluster/consent.js";
+import {
+  type ClusterRole,
+  NoAnswerError,
+  type RemoteServer,
+} from "../../../../src/control/standby-cluster/upstream.js";
 import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
 import { refusal } from "../../../../src/control/state/outcome.js";
 import { noSlots } from "../../../../src/control/state/retention.js";
 import { restartBlocker } from "../../../../src/control/values/findings.js";
 import { LoginError } from "../../../../src/postgres/client/login-error.js";
 import type { ServerObservation } from "../../../../src/postgres/observation.js";
-import { serverName } from "../../../../src/postgres/standby/remote.js";
-import type { UpstreamAccess } from "../../../../src/postgres/standby/types.js";
+import { serverName } from "../../../../src/postgres/standby-cluster/remote.js";
+import type { UpstreamAccess } from "../../../../src/postgres/standby-cluster/types.js";
 import { type Cluster, newCluster, steadyCluster } from "../../control/fixtures.js";
 import {
   current,
@@ -26,7 +30,7 @@ import {
   standbyCluster,
   tagNofailover,
   upstream,
-} from "../../control/standby/builders.js";
+} from "../../control/standby-cluster/builders.js";
 import { type ContextFacts, demotedCluster, fakeContext, released, runCommand, switchingOver } from "./fake-context.js";
 
 interface Facts extends ContextFacts {

@@ -4,7 +4,7 @@ import { drainOptions, startSwitchover } from "../../../../src/agent/commands/sw
 import type { Args } from "../../../../src/agent/requests/context.js";
 import { notUnderstood } from "../../../../src/control/consensus/command-versions.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
-import { current, standbyCluster } from "../../control/standby/builders.js";
+import { current, standbyCluster } from "../../control/standby-cluster/builders.js";
 import { type ContextFacts, fakeContext, released, runCommand, switchingOver } from "./fake-context.js";
 
 test("drain options are sent only if the operator gives some", () => {

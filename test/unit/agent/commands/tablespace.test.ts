@@ -3,7 +3,7 @@ import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { directoryProbes } from "../../../../src/agent/process/directory-probes.js";
+import { directoryProbes } from "../../../../src/agent/adapters/directory-probes.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { fakeContext, runCommand } from "./fake-context.js";
 

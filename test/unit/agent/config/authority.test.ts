@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import { dispatch, type Receiver } from "../../../../src/agent/api/dispatch.js";
 import { ConfigApplier, type ConfigContext } from "../../../../src/agent/config/applier.js";
 import { answerRpc, type RpcServerContext } from "../../../../src/agent/peers/rpc-server.js";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { CommandContext } from "../../../../src/agent/requests/context.js";
 import { Logger } from "../../../../src/agent/runtime/logger.js";
 import { emptyControlState } from "../../../../src/control/state/control-state.js";

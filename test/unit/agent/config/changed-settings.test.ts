@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { systemStore } from "../../../../src/agent/adapters/system-store.js";
 import { ChangedSettings } from "../../../../src/agent/config/changed-settings.js";
-import { systemStore } from "../../../../src/agent/process/system-store.js";
 import { temporaryDir } from "../../storage/helpers.js";
 import { configOf, LogLines } from "../fakes.js";
 

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import { Proposer } from "../../../../src/agent/consensus/proposer.js";
 import type { Fate, RaftDriver } from "../../../../src/agent/consensus/raft-driver.js";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { Clock } from "../../../../src/agent/runtime/clock.js";
 import type { Command, CommandBody, Outcome } from "../../../../src/control/state/entries.js";
 import type { AppMessage } from "../../../../src/transport/types.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import { awaitExitProof } from "../../../../src/agent/server-exit.js";
 
 /** The supervisor reports `haveExited` at the third poll after the clock was moved to `atMs`. */

@@ -11,7 +11,7 @@ import type { FollowTarget } from "../../../../src/postgres/replication/follow.j
 import { receiverConninfo } from "../../../../src/postgres/replication/follow.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { repairOf } from "../../control/server/stalls/samples.js";
-import { current, standbyCluster } from "../../control/standby/builders.js";
+import { current, standbyCluster } from "../../control/standby-cluster/builders.js";
 import { failWith, ScriptedNode, systemError } from "./scripted-node.js";
 
 const streaming = { receiver: { status: "streaming", latestEndLsn: null }, replayDone: false };

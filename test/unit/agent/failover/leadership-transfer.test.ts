@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import { passLeadership } from "../../../../src/agent/failover/leadership.js";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { keepRunning } from "../../../../src/agent/server-exit.js";
 import { successorOf } from "../../../../src/control/state/queries.js";
 import type { Status } from "../../../../src/raft/types.js";

@@ -1,5 +1,6 @@
 /** A real reconciler and lease keeper, with a fake server, supervisor and disk. */
 
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import { Upstream } from "../../../../src/agent/failover/follow.js";
 import { Pledger } from "../../../../src/agent/failover/pledge.js";
 import { Promoter } from "../../../../src/agent/failover/promote.js";
@@ -8,7 +9,6 @@ import { Rejoiner } from "../../../../src/agent/failover/rejoin.js";
 import { Switchover } from "../../../../src/agent/failover/switchover.js";
 import { Tracker } from "../../../../src/agent/failover/tracker.js";
 import { WalTaker } from "../../../../src/agent/failover/wal-handover.js";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { Cancellation } from "../../../../src/agent/runtime/cancellation.js";
 import type { Clock } from "../../../../src/agent/runtime/clock.js";
 import type { Hooks } from "../../../../src/agent/server/hooks.js";

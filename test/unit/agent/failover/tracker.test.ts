@@ -5,7 +5,7 @@ import type { ServerObservation } from "../../../../src/postgres/observation.js"
 import { unreachable } from "../../../../src/postgres/observe/observe.js";
 import { memberName, memberSlotName } from "../../../../src/postgres/replication/slots.js";
 import type { Cluster } from "../../control/fixtures.js";
-import { current, tagNofailover } from "../../control/standby/builders.js";
+import { current, tagNofailover } from "../../control/standby-cluster/builders.js";
 import {
   afterPromotion,
   appoint,
@@ -24,8 +24,8 @@ import {
   standby,
   streamOnly,
   withArchive,
-} from "../standby/fake-upstream.js";
-import { streaming, TrackedNode } from "../standby/tracked-node.js";
+} from "../standby-cluster/fake-upstream.js";
+import { streaming, TrackedNode } from "../standby-cluster/tracked-node.js";
 import { failWith, hang } from "./scripted-node.js";
 
 type Seen = Partial<ServerObservation>;

@@ -3,6 +3,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
+import { systemStore } from "../../../../src/agent/adapters/system-store.js";
 import type { IdentityOptions } from "../../../../src/agent/membership/bootstrap.js";
 import {
   describeSelf,
@@ -11,10 +13,8 @@ import {
   requireReadableDsn,
 } from "../../../../src/agent/membership/bootstrap.js";
 import { Invitation } from "../../../../src/agent/membership/invitation.js";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
-import { systemStore } from "../../../../src/agent/process/system-store.js";
-import { splitAddress } from "../../../../src/control/api/view.js";
 import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
+import { splitAddress } from "../../../../src/control/diagnosis/view.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { formatStateDir, readMeta, writeMeta } from "../../../../src/storage/index.js";
 import { rpcRequest } from "../../../../src/transport/index.js";

@@ -13,7 +13,7 @@ import { advance } from "../../../../src/agent/operations/advance.js";
 import { onNode } from "../../../../src/agent/steps/on-node.js";
 import type { LeaderAccess, RunContext } from "../../../../src/agent/steps/step.js";
 import { newOperation } from "../../../../src/control/operations/progress.js";
-import { asStandbyCluster } from "../../../../src/control/standby/apply.js";
+import { asStandbyCluster } from "../../../../src/control/standby-cluster/apply.js";
 import type { RestartStep } from "../../../../src/control/state/operations/rolling-restart.js";
 import { currentHolder, nodeName } from "../../../../src/control/state/queries.js";
 import type { Upstream } from "../../../../src/control/state/standby.js";

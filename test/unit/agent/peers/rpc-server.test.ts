@@ -1,9 +1,9 @@
 import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import { dispatch, type Receiver } from "../../../../src/agent/api/dispatch.js";
 import { answerRpc, type RpcServerContext } from "../../../../src/agent/peers/rpc-server.js";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { emptyControlState } from "../../../../src/control/state/control-state.js";
 import type { CommandBody } from "../../../../src/control/state/entries.js";
 import type { Member } from "../../../../src/control/state/member.js";

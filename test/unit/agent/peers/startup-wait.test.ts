@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import { view } from "../../../../src/agent/commands/status.js";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
 import { waitForStartup } from "../../../../src/agent/peers/startup-wait.js";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { CommandContext } from "../../../../src/agent/requests/context.js";
 import { gossip } from "../../control/fixtures.js";
 

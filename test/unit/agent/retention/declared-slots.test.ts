@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { DeclaredSlots } from "../../../../src/agent/retention/declared-slots.js";
 import type { LocalSlots } from "../../../../src/agent/retention/local-slots.js";
 import { steadyCluster } from "../../control/fixtures.js";
-import { current, promoted } from "../../control/standby/builders.js";
+import { current, promoted } from "../../control/standby-cluster/builders.js";
 import { ScriptedNode } from "../failover/scripted-node.js";
 
 const slots = { feed: { type: "logical", database: "app", plugin: "pgoutput" }, backup: { type: "physical" } } as const;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { catalogGuard, staleLimitMs, walGuard } from "../../../../src/control/retention/slot-rules.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
-import { upstream } from "../../control/standby/builders.js";
+import { upstream } from "../../control/standby-cluster/builders.js";
 import {
   beforeUpgrade,
   blocker,

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { partScope } from "../../../../src/agent/adapters/part-scope.js";
 import { Contained } from "../../../../src/agent/optional-components.js";
-import { partScope } from "../../../../src/agent/process/part-scope.js";
 import { Containment } from "../../../../src/agent/runtime/containment.js";
 import { Logger } from "../../../../src/agent/runtime/logger.js";
 import { serverJob } from "../../../../src/agent/server/server-job.js";
@@ -66,8 +66,8 @@ test("in a real process, errors that nothing handles are traced to their part, a
   const from = (path: string) => JSON.stringify(new URL(`../../../../src/agent/${path}.js`, import.meta.url).href);
   const program = `
     import { connect, createServer } from "node:net";
-    import { partScope, suspendFailedPart } from ${from("process/part-scope")};
-    import { systemClock as clock } from ${from("process/system-clock")};
+    import { partScope, suspendFailedPart } from ${from("adapters/part-scope")};
+    import { systemClock as clock } from ${from("adapters/system-clock")};
     import { Containment } from ${from("runtime/containment")};
     const containment = new Containment({ log: { warning() {} }, clock, scope: partScope });
     const core = [];

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { afterEach, test } from "node:test";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import { LeaseKeeper } from "../../../../src/agent/server/lease.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { steadyCluster } from "../../control/fixtures.js";

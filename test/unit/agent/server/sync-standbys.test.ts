@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import { SyncStandbys } from "../../../../src/agent/server/sync-standbys.js";
 import type { SyncList } from "../../../../src/control/state/durability.js";
 import type { ServerObservation } from "../../../../src/postgres/observation.js";

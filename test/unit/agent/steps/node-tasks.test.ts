@@ -1,8 +1,8 @@
 import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import { Staging, type StagingOptions } from "../../../../src/agent/generation/staging.js";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { NodeTasks, type NodeTasksOptions } from "../../../../src/agent/steps/node-tasks.js";
 import { newOperation } from "../../../../src/control/operations/progress.js";
 import { upgradePlan } from "../../../../src/features/upgrade/agent/plan.js";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CliError } from "../../../../src/cli/errors.js";
 import { planRestart, type RestartOptions } from "../../../../src/cli/manage/restart-plan.js";
-import { completeFindings } from "../../../../src/control/api/older-releases.js";
+import { completeFindings } from "../../../../src/control/diagnosis/older-releases.js";
 import { factsOf, findingOf, warning } from "../../../../src/control/values/findings.js";
 import type { NodeView } from "../../../../src/control/view/node-view.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";

@@ -4,7 +4,7 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { checkRecordedAddress, findMove } from "../../../../src/agent/process/provisioning/place.js";
+import { checkRecordedAddress, findMove } from "../../../../src/agent/adapters/provisioning/place.js";
 import { CliError } from "../../../../src/cli/errors.js";
 import { movedPeers } from "../../../../src/cli/node/peers.js";
 import type { Plan } from "../../../../src/cli/setup/layout.js";

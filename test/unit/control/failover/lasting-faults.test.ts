@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { failoverOutlook, linkedGroups } from "../../../../src/control/api/outlook.js";
+import { failoverOutlook, linkedGroups } from "../../../../src/control/diagnosis/outlook.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import type { Finding } from "../../../../src/control/values/findings.js";
 import type { MemberView, NodeView } from "../../../../src/control/view/node-view.js";

@@ -5,7 +5,7 @@ import type { NodeAction } from "../../../../src/control/failover/decisions.js";
 import { decideNode, isUrgent } from "../../../../src/control/failover/node.js";
 import { emptyControlState } from "../../../../src/control/state/control-state.js";
 import { type Cluster, newCluster, newMember, nodeInput, quorumCluster, steadyCluster } from "../fixtures.js";
-import { current, promoted, standbyCluster } from "../standby/builders.js";
+import { current, promoted, standbyCluster } from "../standby-cluster/builders.js";
 
 type Change = NonNullable<Parameters<typeof nodeInput>[1]>;
 

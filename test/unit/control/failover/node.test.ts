@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { memberViews, splitAddress } from "../../../../src/control/api/view.js";
+import { memberViews, splitAddress } from "../../../../src/control/diagnosis/view.js";
 import type { NodeAction, NodeInput } from "../../../../src/control/failover/decisions.js";
 import { leaseTimings } from "../../../../src/control/failover/lease.js";
 import { describeManualPromotion, markerOf } from "../../../../src/control/failover/lineage/lineage.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { memberViews } from "../../../../src/control/api/view.js";
+import { memberViews } from "../../../../src/control/diagnosis/view.js";
 import type { NodeAction, NodeInput } from "../../../../src/control/failover/decisions.js";
 import { decideNode } from "../../../../src/control/failover/node.js";
 import type { ControlState } from "../../../../src/control/state/control-state.js";

@@ -12,7 +12,7 @@ import {
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import type { Member } from "../../../../src/control/state/member.js";
 import { type Cluster, leaderInput, steadyCluster } from "../fixtures.js";
-import { current, heard, standbyCluster, tagNofailover, upstream } from "../standby/builders.js";
+import { current, heard, standbyCluster, tagNofailover, upstream } from "../standby-cluster/builders.js";
 
 type Reported = ReadonlyArray<Partial<Gossip> | null>;
 

@@ -11,7 +11,7 @@ import {
   steadyCluster,
 } from "../fixtures.js";
 import { type Change, grantTo, heard, responding, retag } from "../leader-fixtures.js";
-import { standbyCluster } from "../standby/builders.js";
+import { standbyCluster } from "../standby-cluster/builders.js";
 
 /** The next membership change in short, or null. */
 function next({ state }: Cluster, change: Change = {}): string | null {

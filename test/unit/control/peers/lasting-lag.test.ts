@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { failoverOutlook } from "../../../../src/control/api/outlook.js";
-import { memberViews } from "../../../../src/control/api/view.js";
+import { failoverOutlook } from "../../../../src/control/diagnosis/outlook.js";
+import { memberViews } from "../../../../src/control/diagnosis/view.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { type Heard, hear } from "../../../../src/control/peers/heard.js";
 import { formatLsn } from "../../../../src/control/values/lsn.js";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
-import { completeFindings, completeGossip, completeView } from "../../../../src/control/api/older-releases.js";
+import { completeFindings, completeGossip, completeView } from "../../../../src/control/diagnosis/older-releases.js";
 import { featureFailure } from "../../../../src/control/features.js";
 import { suspicionFinding } from "../../../../src/control/server/last-copy.js";
 import { slowVolumeFinding } from "../../../../src/control/server/speed.js";

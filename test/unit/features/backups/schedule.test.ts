@@ -1,12 +1,12 @@
 import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { diagnose } from "../../../../src/control/api/diagnosis.js";
-import { groupByCause } from "../../../../src/control/api/problems.js";
 import { parseDocument } from "../../../../src/control/config/input.js";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import { applyCommand } from "../../../../src/control/consensus/state.js";
+import { diagnose } from "../../../../src/control/diagnosis/diagnosis.js";
+import { groupByCause } from "../../../../src/control/diagnosis/problems.js";
 import { reportedDamage } from "../../../../src/control/retention/archive-gaps.js";
 import type { ControlState } from "../../../../src/control/state/control-state.js";
 import { emptyControlState } from "../../../../src/control/state/control-state.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RouteSources } from "../../../../src/features/proxy/process/route-sources.js";
+import { RouteSources } from "../../../../src/features/proxy/adapters/route-sources.js";
 import type { Inspect } from "../../../../src/postgres/access/types.js";
 import { parseRules } from "./rule-text.js";
 

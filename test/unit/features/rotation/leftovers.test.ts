@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { FeatureAdapter } from "../../../../src/agent/process/features.js";
+import type { FeatureAdapter } from "../../../../src/agent/adapters/features.js";
 import { rotation } from "../../../../src/features/rotation/index.js";
 
 test("the search for an unfinished rotation runs once, and does not block the agent", async () => {

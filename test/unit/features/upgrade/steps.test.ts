@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import type { RunContext } from "../../../../src/agent/steps/step.js";
 import { upgradePlan } from "../../../../src/features/upgrade/agent/plan.js";
 import { majorUpgrade } from "../../../../src/features/upgrade/agent/steps.js";

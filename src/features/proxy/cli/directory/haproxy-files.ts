@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { tcpTimeouts } from "../../../../cli/routing/timeouts.js";
-import { bracketed } from "../../../../control/api/view.js";
+import { bracketed } from "../../../../control/diagnosis/view.js";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { type AdmissionVerdict, ownHost } from "../../state/admission.js";
 import { holdLimitMs } from "../../state/route.js";

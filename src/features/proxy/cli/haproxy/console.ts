@@ -1,7 +1,7 @@
 /** HAProxy's runtime API. After a reload, former workers keep their sessions, and only the master can reach them. */
 import { connect } from "node:net";
 import { text } from "node:stream/consumers";
-import { bracketed } from "../../../../control/api/view.js";
+import { bracketed } from "../../../../control/diagnosis/view.js";
 import type { AdmissionVerdict } from "../../state/admission.js";
 import { digest, haproxyPaths, type Listener, type Routing, waitingServer } from "../directory/haproxy-files.js";
 

@@ -6,7 +6,7 @@
 import { isIP } from "node:net";
 import * as v from "valibot";
 import { sourceAddress } from "../../../../cli/setup/host.js";
-import { bracketed } from "../../../../control/api/view.js";
+import { bracketed } from "../../../../control/diagnosis/view.js";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { isLoopback } from "../../../../transport/addresses.js";
 import { addressesOf, suggest } from "../../../../transport/lookup.js";

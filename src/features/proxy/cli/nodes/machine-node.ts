@@ -1,5 +1,5 @@
 /** The node that `setup` created on the proxies' machine. */
-import { advertisedHost, findCopy } from "../../../../agent/process/location.js";
+import { advertisedHost, findCopy } from "../../../../agent/adapters/location.js";
 import { nodeEnvironmentFile, witnessEnvironmentFile } from "../../../../cli/setup/layout.js";
 import { type LocalNode, readEnvironment, readLocalNode } from "../../../../cli/setup/local-node.js";
 import { readProxySettings } from "../directory/settings.js";

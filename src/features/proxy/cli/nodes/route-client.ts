@@ -5,7 +5,7 @@ import https from "node:https";
 import { text } from "node:stream/consumers";
 import * as v from "valibot";
 import { describeError } from "../../../../cli/errors.js";
-import { bracketed } from "../../../../control/api/view.js";
+import { bracketed } from "../../../../control/diagnosis/view.js";
 import { errorCode } from "../../../../transport/errors.js";
 import { lookup } from "../../../../transport/lookup.js";
 import { outdatedRevision, type PoolerReport, type Route, routeExpiryMs } from "../../state/route.js";

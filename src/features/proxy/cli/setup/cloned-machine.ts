@@ -4,9 +4,9 @@
  */
 import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { advertisedHost, findCopy } from "../../../../agent/process/location.js";
+import { advertisedHost, findCopy } from "../../../../agent/adapters/location.js";
 import type { Terminal } from "../../../../cli/output/terminal.js";
-import { bracketed } from "../../../../control/api/view.js";
+import { bracketed } from "../../../../control/diagnosis/view.js";
 import { readOriginals } from "../../../../postgres/directory/originals.js";
 import { readControllerSettings } from "../directory/files.js";
 import { readMachineNode } from "../nodes/machine-node.js";

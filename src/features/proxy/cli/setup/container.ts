@@ -14,7 +14,7 @@ import { CliError, describeError } from "../../../../cli/errors.js";
 import type { Terminal } from "../../../../cli/output/terminal.js";
 import { redeemToken } from "../../../../cli/setup/credentials.js";
 import { credentialFlags } from "../../../../cli/setup/node-flags.js";
-import { bracketed } from "../../../../control/api/view.js";
+import { bracketed } from "../../../../control/diagnosis/view.js";
 import { isUnable, unable } from "../../../../control/values/unable.js";
 import { LoginError } from "../../../../postgres/client/login-error.js";
 import { replaceFileDurably } from "../../../../storage/durable-file.js";

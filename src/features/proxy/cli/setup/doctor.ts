@@ -1,7 +1,7 @@
 /** `doctor` on a host that has proxies but no node. The nodes cannot ask a proxy that has lost them. */
 import { existsSync } from "node:fs";
 import { becomeServerUser, sourceAddress } from "../../../../cli/setup/host.js";
-import { bracketed } from "../../../../control/api/view.js";
+import { bracketed } from "../../../../control/diagnosis/view.js";
 import type { Finding } from "../../../../control/values/findings.js";
 import type { PoolerProblem } from "../../state/route.js";
 import { checkOwnAddresses, findMoveOptions } from "../controller/address-check.js";

@@ -3,7 +3,7 @@ import { dirname } from "node:path";
 import { plainUrl } from "../../../../cli/routing/drivers.js";
 import { pooledLimits } from "../../../../cli/routing/pooled-limits.js";
 import { remoteProxyNotice } from "../../../../cli/routing/remote-proxies.js";
-import { bracketed } from "../../../../control/api/view.js";
+import { bracketed } from "../../../../control/diagnosis/view.js";
 import { isLoopback } from "../../../../transport/addresses.js";
 import { loopbackHosts } from "../../../../transport/pki.js";
 import { isLocalProxy, listenAddress, ownHosts, type ProxySettings } from "../directory/settings.js";

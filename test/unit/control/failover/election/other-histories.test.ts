@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { Token } from "../../../../../src/control/values/token.js";
 import { beginSet, type Cluster, newMember, quorumCluster, settleSet, steadyCluster } from "../../fixtures.js";
 import { elect, heard } from "../../leader-fixtures.js";
-import { current, promoted } from "../../standby/builders.js";
+import { current, promoted } from "../../standby-cluster/builders.js";
 import { at, late } from "./builders.js";
 
 const abandoned = at(null, "0/900", { timeline: 3 });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { memberViews } from "../../../../../src/control/api/view.js";
 import { versionNeeded } from "../../../../../src/control/consensus/command-versions.js";
+import { memberViews } from "../../../../../src/control/diagnosis/view.js";
 import type { LeaderInput } from "../../../../../src/control/failover/decisions.js";
 import { decideLeader } from "../../../../../src/control/failover/leader.js";
 import {

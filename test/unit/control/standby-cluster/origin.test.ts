@@ -1,0 +1,87 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { withOrigin } from "../../../../src/control/failover/election/ballot.js";
+import { onlyResemblesOrigin, ownMarker } from "../../../../src/control/standby-cluster/origin.js";
+import type { Position } from "../../../../src/control/state/promotion.js";
+import { type Cluster, position, steadyCluster } from "../fixtures.js";
+import { current, promoted, standbyCluster, upstream } from "./builders.js";
+
+/** Begins a failover, and returns whether the only node that has reported may be chosen. */
+function mayBeChosen(cluster: Cluster, change: Partial<Position>, id = 2): boolean {
+  cluster.begin();
+  const { state } = cluster;
+  const report = position(change);
+  assert(state.phase.kind === "recruit" && report.kind === "position");
+  return withOrigin(state, state.phase, [{ member: state.members[id - 1] ?? assert.fail(), report }]).length === 1;
+}
+
+test("a marker from after the promotion counts on a new node that has not followed any primary", () => {
+  const cluster = promoted(true);
+  const marker = current(cluster);
+  assert.deepEqual(ownMarker(cluster.state, { pointedAt: null, promotedUnder: null }, marker), marker);
+});
+
+test("once the loss of a demoted cluster's last WAL is accepted, later elections do not wait for it", () => {
+  const cluster = promoted(true);
+  cluster.begin({ reason: "operator", allowDataLoss: true });
+  const token = cluster.promote(3, null);
+  cluster.grant();
+  cluster.opened(6, "0/300");
+  assert.equal(mayBeChosen(cluster, { token, timeline: 6, lsn: "0/380" }), true);
+});
+
+test("an election waits for the timeline of a planned promotion, but not for that of a forced one", () => {
+  const abandoned = { token: null, timeline: 3, lsn: "0/900" };
+  assert.equal(mayBeChosen(promoted(true), abandoned), false);
+  assert.equal(mayBeChosen(promoted(false), abandoned), true);
+});
+
+test("only a node that was chosen can be past the WAL of a planned promotion without a marker", () => {
+  assert.equal(mayBeChosen(promoted(true), { token: null, timeline: 4, lsn: "0/400" }), true);
+  for (const timeline of [4, 5]) {
+    assert.equal(mayBeChosen(promoted(true), { token: null, timeline, lsn: "0/900" }), false);
+    assert.equal(mayBeChosen(promoted(true), { token: null, timeline, lsn: "0/900" }, 1), true);
+  }
+});
+
+test("a node at the position of a planned promotion must have compared its WAL, unless a loss is accepted", () => {
+  const cluster = promoted(true);
+  const level = { token: null, timeline: 4, lsn: "0/400" };
+  const isDoubtful = (id: number, pointedAt = steadyCluster().first) =>
+    onlyResemblesOrigin(cluster.state, id, { pointedAt, promotedUnder: null }, level);
+  assert.equal(isDoubtful(2), true);
+  assert.equal(isDoubtful(2, current(standbyCluster())), false);
+  assert.equal(isDoubtful(1), false, "the promotion has proved the WAL of this node");
+  cluster.begin({ reason: "operator", allowDataLoss: true });
+  assert.equal(isDoubtful(2), false);
+});
+
+/** Returns whether a node that has followed under the standby cluster's last token is doubted after a planned swap. */
+function doubtsFollower(
+  entry: { fact?: { kind: "plannedSwap" } },
+  notices: number,
+  later = (_: Cluster) => {},
+): boolean {
+  const cluster = standbyCluster();
+  const from = current(cluster);
+  for (let count = 0; count < notices; count++) cluster.apply({ type: "notice", text: `Notice ${count}.` });
+  const level = { timeline: 4, lsn: "0/400" };
+  cluster.apply({ type: "promoteCluster", from, node: 1, marker: null, ...level, planned: true, text: "", ...entry });
+  later(cluster);
+  return onlyResemblesOrigin(cluster.state, 2, { pointedAt: from, promotedUnder: null }, { token: null, ...level });
+}
+
+test("a long history casts doubt on a node that has compared its WAL only before protocol 5", () => {
+  assert.equal(doubtsFollower({ fact: { kind: "plannedSwap" } }, 200), false);
+  assert.equal(doubtsFollower({}, 0), false);
+  assert.equal(doubtsFollower({}, 200), true);
+});
+
+test("a later request to demote the cluster is not taken for the standby cluster's last token", () => {
+  const request = (cluster: Cluster) => {
+    cluster.grant();
+    cluster.opened(5, "0/400");
+    cluster.apply({ type: "demoteCluster", from: current(cluster), upstream, successor: "east" });
+  };
+  assert.equal(doubtsFollower({}, 0, request), false);
+});
