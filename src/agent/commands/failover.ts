@@ -1,5 +1,6 @@
 /** The `failover` command, which begins as a switchover if the primary is healthy. */
 import * as v from "valibot";
+import { onlyVotes } from "../../control/failover/presence.js";
 import { quorumPolicy } from "../../control/failover/quorum/sync-set.js";
 import { whySuccessorWouldWait } from "../../control/failover/succession.js";
 import { whyNoCandidate } from "../../control/failover/switchover.js";
@@ -209,7 +210,10 @@ async function replaceOpenPrimary(
     await startSwitchover(context, current, chosen, args);
     return warning === null ? started(chosen) : `${started(chosen)}; ${warning}`;
   }
-  requireSuccessor(node, context, target);
+  if (needsCleanShutdown(node, context, target)) {
+    await startSwitchover(context, current, target, args);
+    return started(target);
+  }
   // An explicit failover may be an emergency even though the primary still holds its lease, so its switchover skips the
   // readiness checks and has a time limit. Fail over at once if a switchover is already running or the primary is slow.
   // A slow primary's checkpoint would not finish in time, and would only delay the last commits further.
@@ -223,16 +227,23 @@ async function replaceOpenPrimary(
   return `${started(target)}; a failover takes its place after ${switchoverLimitMs / 1000} s`;
 }
 
-/** @throws CommandError if stopping the working primary would only stop the writes */
-function requireSuccessor(node: FailoverNode, context: CommandContext, target: NodeId | null): void {
+/**
+ * True if the successor needs the former primary although all nodes are running, as in a cluster of two. A switchover then
+ * brings that node back at once, whereas a failover would wait for its crash recovery.
+ * @throws CommandError if stopping the working primary would only stop the writes
+ */
+function needsCleanShutdown(node: FailoverNode, context: CommandContext, target: NodeId | null): boolean {
   const state = context.state();
   const why = whySuccessorWouldWait({ now: context.clock.now(), state, gossip: node.gossip }, context.voters(), target);
-  if (why === null) return;
+  if (why === null) return false;
+  const areAllUp = state.members.every(({ id }) => context.isAlive(id) && !onlyVotes(node, id));
+  const isSlow = node.gossip.get(currentHolder(state) ?? 0)?.gossip.facts?.isSlow === true;
+  if (areAllUp && !isSlow && state.handover === null) return true;
   const option = target === null ? "" : ` --candidate ${nodeName(state, target)}`;
   throw new CommandError(
     "not-ready",
     `the primary was not stopped, because ${why}`,
-    `Start the other nodes first, or run "pg_replica switchover${option}", which shuts the primary down cleanly. To go on at the risk of losing commits, run "pg_replica failover${option} --allow-data-loss".`,
+    `Start any node that is down, or run "pg_replica switchover${option}", which shuts the primary down cleanly. To go on at the risk of losing commits, run "pg_replica failover${option} --allow-data-loss".`,
   );
 }
 

@@ -107,7 +107,7 @@ test("a primary that is known to be slow gets no checkpoint to write", async () 
 });
 
 test("a working primary is not stopped if its successor would have to wait for its return", async () => {
-  const { failover, types } = agent(quorumCluster(), {}, [3]);
+  const { failover, types } = agent(quorumCluster(), { isAlive: (id) => id !== 2 }, [3]);
   const hint = /"pg_replica switchover --candidate c".*"pg_replica failover --candidate c --allow-data-loss"/;
   await assert.rejects(failover(), {
     message: /^the primary was not stopped, because c could not .* b cannot take part$/,
@@ -122,6 +122,13 @@ test("a switchover does not become a failover if the other standby has failed me
   const { clock, heard, failover, types } = agent(quorumCluster());
   await failover();
   heard.delete(2);
+  await clock.advance(20_000);
+  assert.deepEqual(types(), ["handover"]);
+});
+
+test("if a successor always needs the primary, as in a cluster of two, the command only switches over", async () => {
+  const { clock, failover, types } = agent(quorumCluster(["a", "b"]), {}, [2]);
+  assert.equal(await failover({ target: "b" }), "switchover from a to b started");
   await clock.advance(20_000);
   assert.deepEqual(types(), ["handover"]);
 });
