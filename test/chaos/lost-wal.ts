@@ -32,6 +32,7 @@ export async function loseWal(cluster: DemoCluster, node: DemoNode, lastsMs: num
   // Without a switch, the newest segment usually has the last checkpoint.
   if (random.chance(0.8)) await ask(cluster, primary, "SELECT pg_switch_wal()");
   const sender = await senderTo(cluster, primary, lagging);
+  const senders = await ask<{ pid: number }>(cluster, primary, "SELECT pid FROM pg_stat_replication");
   const thawSender = freeze(sender);
   const from = await endOfWal(cluster, primary, timeline);
   await delay(random.between(100, 1500));
@@ -44,8 +45,9 @@ export async function loseWal(cluster: DemoCluster, node: DemoNode, lastsMs: num
   damage(join(node.pgdata, "pg_wal"), from, how);
   const keepsAgent = random.chance(0.6);
   console.error(`  the WAL of ${node.name} is ${how}, and its ${keepsAgent ? "postmaster" : "host"} is killed`);
-  // A sender would still read the lost WAL from its open file.
-  if (node.name === primary) signal(sender, "SIGKILL");
+  // A sender would still read the lost WAL from its open file. Or it would send zeros, which a standby confirms unchecked. No
+  // disk then has what was confirmed, and the election rightly waits for an operator.
+  if (node.name === primary) for (const { pid } of senders) signal(pid, "SIGKILL");
   if (keepsAgent) node.killPostmaster();
   else await node.killHost();
   thawHost();
