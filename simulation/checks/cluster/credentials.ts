@@ -89,6 +89,8 @@ export class CredentialChecks {
     }
     // A server that is being rewound or re-cloned accepts nobody.
     if (host.absent || host.rejoin !== null) return false;
+    // A bad disk can take the new password from a node after the rotation has seen it there.
+    if (host.lostRecords !== null) return false;
     // A rotation does not wait for a delayed standby, but must name it in a warning.
     const warnings = activeOperation(this.#cluster.truth)?.reports.flatMap((report) => report.warnings) ?? [];
     if (warnings.some((text) => text.startsWith(`node "n${host.id}" accepts the old password`))) return false;
