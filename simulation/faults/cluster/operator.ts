@@ -75,7 +75,7 @@ function toggleTag({ random, knobs, servers, world }: Cluster, agent: AgentProce
  * After the faults, clears the tags, removes members that have no machine, and accepts data loss if an election needs a
  * node that will never return.
  */
-export function repair({ world, servers }: Cluster, disks: Disks, agent: AgentProcess): void {
+export function repair({ world, servers, processes }: Cluster, disks: Disks, agent: AgentProcess): void {
   const { state } = agent;
   for (const member of state.members) {
     if (member.id > world.maxNodes) agent.command("remove", { node: member.name });
@@ -83,10 +83,11 @@ export function repair({ world, servers }: Cluster, disks: Disks, agent: AgentPr
       agent.propose({ type: "updateMember", member: { ...member, tags: clearedTags(member.tags) } });
   }
   const { acks, members } = state.durability;
+  const isRejoining = (id: number) =>
+    Boolean(servers[id]?.rejoin ?? processes[id]?.agent.components?.record.rejoinUnder(null));
   // The other copy of a commit does not exist, or may have been on a node that is being re-cloned.
   const mayHaveLostOnlyCopy = (id: number) =>
-    Boolean(servers[id]?.lostRecords) &&
-    (acks === 0 || members.some((other) => other !== id && servers[other]?.rejoin));
+    Boolean(servers[id]?.lostRecords) && (acks === 0 || members.some((other) => other !== id && isRejoining(other)));
   const isLost = (id: number) => memberById(state, id) === undefined || disks.isMissed(id) || mayHaveLostOnlyCopy(id);
   const isBlocked =
     state.phase.kind === "recruit"

@@ -64,10 +64,10 @@ export function endIfUnproven(world: World, node: SimulatedNode): boolean {
 function checkRollback(world: World, node: SimulatedNode): void {
   if (node.halted || node.rolledBack === null) return;
   if (endIfUnproven(world, node)) return;
-  // An image from before the node joined is a lost disk: the agent waits to be added again, and runs no Raft.
-  const waitsToJoin = node.raft === null && node.disk.hardState.term === 0;
+  // An agent may not have opened its log yet. With an image from before the node joined, it waits to be added again.
+  const runsNoRaft = node.raft === null;
   // Detection is impossible if the node was paused, or if late appends have restored its log.
-  if (waitsToJoin || node.pausedUntilMs > world.nowMs || holdsAgain(node.disk, node.rolledBack.forgotten)) {
+  if (runsNoRaft || node.pausedUntilMs > world.nowMs || holdsAgain(node.disk, node.rolledBack.forgotten)) {
     world.marks.rolledBackUnproven++;
     haltRolledBack(world, node);
     return;
