@@ -16,6 +16,7 @@
 #include "fence/dependents.h"
 #include "fence/lapse.h"
 #include "fence/marker_parking.h"
+#include "fence/stall.h"
 #include "shared_memory.h"
 #include "wal/catalog_horizon.h"
 #include "wal/resume_check.h"
@@ -36,6 +37,7 @@ request_shared_memory(void)
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_lease_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_lapse_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_lapse_stats_size()));
+	RequestAddinShmemSpace(MAXALIGN(pg_replica_stall_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_dependents_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_sync_list_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_arrivals_size()));
@@ -58,6 +60,7 @@ create_shared_memory(void)
 	pg_replica_lease_attach();
 	pg_replica_lapse_attach();
 	pg_replica_lapse_stats_attach();
+	pg_replica_stall_attach();
 	pg_replica_dependents_attach();
 	pg_replica_sync_list_attach();
 	pg_replica_arrivals_attach();

@@ -56,6 +56,7 @@
 #include "fence/own_logins.h"
 #include "fence/quorum.h"
 #include "fence/repair.h"
+#include "fence/stall.h"
 #include "fence/sync_wait.h"
 
 #if PG_VERSION_NUM >= 170000
@@ -232,6 +233,7 @@ begin(void)
 	required_at_start = Max(promised_standbys(), (int) (uint32) pg_replica_published_promise());
 	must_be_confirmed = required_at_start > 0 || (SyncRepStandbyNames != NULL && SyncRepStandbyNames[0] != '\0');
 	hold_cancel();
+	pg_replica_start_commit_clock();
 	FAULT_POINT("cancel_held");
 }
 
@@ -246,6 +248,7 @@ release_cancel(bool statement_is_done)
 
 	if (!cancel_is_held)
 		return false;
+	pg_replica_stop_commit_clock();
 	/* A pending SIGINT reaches PostgreSQL's own handler before sigprocmask() returns. That only sets flags. */
 	was_pending = QueryCancelPending;
 	if (unblock_cancel)

@@ -30,6 +30,7 @@
 #include "base/settings.h"
 #include "config/guc.h"
 #include "config/sync_list.h"
+#include "fence/stall.h"
 #include "wal/slot_lookup.h"
 #include "workers/status.h"
 
@@ -149,6 +150,7 @@ append_primary(StringInfo json)
 	XLogRecPtr	flushed = GetFlushRecPtr();
 #endif
 	XLogRecPtr	replayed = GetXLogReplayRecPtr(NULL);
+	int64		wait_ms = pg_replica_oldest_wait_ms();
 
 	/* Until the first commit, any WAL from before the promotion or the start may hold one. */
 	if (XLogRecPtrIsInvalid(pg_replica_last_commit()))
@@ -157,6 +159,8 @@ append_primary(StringInfo json)
 	json_append_lsn(json, "commitLsn", pg_replica_last_commit());
 	json_append_lsn(json, "flushLsn", flushed);
 	json_append_lsn(json, "writeLsn", GetXLogWriteRecPtr());
+	if (wait_ms >= 0)
+		json_append_number(json, "oldestCommitWaitMs", wait_ms);
 }
 
 /* The name is empty if the process uses no slot. */

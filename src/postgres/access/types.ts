@@ -52,6 +52,8 @@ export interface ServerStatus {
   readonly flushLsn?: Lsn;
   /** Only the supervisor reports this, from 0.5.0 on. */
   readonly commitLsn?: Lsn;
+  /** The age of the oldest commit that waits for standbys in quorum mode. Only the supervisor reports it. */
+  readonly oldestCommitWaitMs?: number;
   readonly lapses?: Lapses;
   readonly senders: readonly WalSender[];
   readonly limits: StandbyLimits;

@@ -181,6 +181,21 @@ describe("waiting for a standby in quorum mode", () => {
     assert.equal(await standby.value("SELECT count(*)::int FROM t WHERE way = 'found'"), 1);
   });
 
+  it("shows in the server's status, as the age of the oldest waiting commit", async () => {
+    const age = async () => {
+      const id = 1_000_000 + server.messages("status").length;
+      await server.say({ type: "status", id });
+      const { status } = await server.message("status", (message) => message.id === id);
+      return (status as { oldestCommitWaitMs?: number }).oldestCommitWaitMs;
+    };
+    assert.equal(await age(), undefined);
+    const { attempt } = await start({ name: "", commit: (c) => c.query(insert("aged")), seen: "" });
+    await waitFor("the commit to age", async () => ((await age()) ?? 0) > 200);
+    standby.thaw();
+    await attempt.acknowledged();
+    assert.equal(await age(), undefined);
+  });
+
   it("continues past every session timeout", async () => {
     const client = await server.connect();
     const pid = await backendPid(client);
