@@ -2,6 +2,7 @@
 
 import type { AgentConfig } from "../control/config/agent-config.js";
 import { memberViews, primaryPosition } from "../control/diagnosis/view.js";
+import { areCommitsStalled, waitView } from "../control/diagnosis/waiting.js";
 import { lagLimits } from "../control/failover/lag.js";
 import { mayHaveDiverged, mayHoldOwnCommits } from "../control/failover/lineage/divergence.js";
 import type { Branch } from "../control/failover/lineage/lineage.js";
@@ -127,7 +128,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     collations: observation?.collations ?? {},
     walRoomBytes: sources.walSpace === null ? null : walRoomBytes(sources.walSpace),
     // Optional fields come last, because V8 adds every field that follows a spread by a slow path.
-    ...lastCommitOf(observation),
+    ...commitPosition(observation),
     ...(sources.tracking?.upstreamLsn && { upstreamLsn: sources.tracking.upstreamLsn }),
     ...(observation?.inRecovery && observation.readsArchive && { readsArchive: true }),
     ...(sources.tracking?.upstreamLost && { upstreamLost: true }),
@@ -142,6 +143,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     // Without a server, the agent's copy of this setting may be stale.
     ...(sources.rejoining || sources.serverGone ? {} : { synchronous: sources.config.synchronous }),
     ...(sources.waitingFor !== "" && { commitsWait: sources.commitsWait }),
+    ...(areCommitsStalled(observation?.oldestCommitWaitMs) && { commitsStalled: true }),
     ...(sources.switchover && { switchover: sources.switchover }),
     ...(sources.promotionWait && { promotionWait: sources.promotionWait }),
     ...(sources.task && { task: sources.task }),
@@ -219,7 +221,7 @@ export function buildView(sources: ViewSources): NodeView {
     ...policiesView(state),
     paused: state.paused,
     scheduled: scheduledView(state),
-    ...waitView(gossip.get(raft.leader)?.gossip),
+    ...waitView(state, gossip, raft.leader, sources.nowMs),
     ...(switchover === null ? {} : { switchover }),
     ...(isPromotionAdvancing({ state, gossip, now: sources.nowMs }) && { promotionAdvances: true }),
     ...operationsView(state, sources.wallMs),
@@ -258,9 +260,10 @@ function isDiverged({ state, lineage, tracking }: ViewSources, { token, replayLs
   return mayHaveDiverged(state, { marker: token, pointedAt, promotedUnder, replayLsn, timeline });
 }
 
-function durabilityView({ durability }: ControlState): Pick<NodeView, "synchronous" | "syncSet"> {
-  const { inForce, members, acks } = durability;
-  return inForce === null ? { synchronous: "async" } : { synchronous: "quorum", syncSet: { members, acks } };
+function durabilityView({ durability }: ControlState): Pick<NodeView, "synchronous" | "awaitsQuorumMode" | "syncSet"> {
+  const { mode, inForce, members, acks } = durability;
+  if (inForce !== null) return { synchronous: "quorum", syncSet: { members, acks } };
+  return { synchronous: "async", ...(mode === "quorum" && { awaitsQuorumMode: true }) };
 }
 
 function policiesView({ config }: ControlState): Pick<NodeView, "policies"> {
@@ -278,11 +281,6 @@ function scheduledView(state: ControlState): NodeView["scheduled"] {
     from: holder === undefined ? formatToken(from) : nodeName(state, holder),
     to: target === null ? null : nodeName(state, target),
   };
-}
-
-function waitView(leader: Gossip | undefined): Pick<NodeView, "waitingFor" | "commitsWait"> {
-  const { waitingFor, commitsWait } = leader ?? {};
-  return { waitingFor: waitingFor || null, ...(commitsWait !== undefined && { commitsWait }) };
 }
 
 function withLinks(member: MemberView, { connectionFailure, credentialsDiffer, gossip }: ViewSources): MemberView {
@@ -312,7 +310,7 @@ const defaultServerPort = 5432;
 const maxPendingSettings = 32;
 const maxForeignSlots = 32;
 
-function lastCommitOf(observation: ViewSources["observation"]): Pick<Gossip, "commitLsn" | "isCommitFlushed"> {
+function commitPosition(observation: ViewSources["observation"]): Pick<Gossip, "commitLsn" | "isCommitFlushed"> {
   const { commitLsn, flushLsn } = observation ?? {};
   if (commitLsn === undefined) return {};
   return flushLsn && compareLsn(commitLsn, flushLsn) <= 0 ? { commitLsn, isCommitFlushed: true } : { commitLsn };

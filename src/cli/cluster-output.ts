@@ -7,6 +7,8 @@ import { describeOutlook, failoverOutlook } from "../control/diagnosis/outlook.j
 import { describeUnfinishedSwitchover } from "../control/diagnosis/switchover-timeline.js";
 import { bracketed } from "../control/diagnosis/view.js";
 import { isAboutSlowPrimary } from "../control/server/speed.js";
+import { commitCopies, describeSingleCopy, singleCopy } from "../control/view/copies.js";
+import { eventTitle } from "../control/view/event-titles.js";
 import type { MemberView, NodeView } from "../control/view/node-view.js";
 import { withAlignedPositions } from "../control/view/positions.js";
 import {
@@ -51,6 +53,7 @@ function clusterData(view: NodeView, members: readonly MemberView[]): Record<str
     token: tokenText(view.token),
     phase: view.phase,
     synchronous: view.synchronous,
+    commit_copies: commitCopies(view),
     paused: view.paused,
     scheduled_switchover: view.scheduled ? scheduledText(view.scheduled) : null,
     scheduled_restarts: scheduledRestarts(view),
@@ -239,11 +242,14 @@ function footer(view: NodeView, colors: Colors): string[] {
   if (view.phase !== "steady" && view.phase !== "empty") {
     lines.push(colors.yellow(` A failover is in progress: ${describeUnfinishedSwitchover(view)}`));
   }
+  const single = singleCopy(view);
+  if (single) lines.push((single.isChosen ? String : colors.yellow)(` ${printable(describeSingleCopy(single))}`));
   if (view.standbyCluster) lines.push(` Standby cluster of ${printable(describeUpstream(view))}`);
   for (const line of cliFeatures.parts.flatMap((feature) => feature.list?.(view)?.lines ?? []))
     lines.push(` ${printable(line)}`);
   if (view.switchover) lines.push(colors.yellow(` Switchover in progress: ${printable(view.switchover)}`));
-  if (view.waitingFor !== null) lines.push(colors.yellow(` ${printable(view.waitingFor)}`));
+  if (view.waitingFor !== null)
+    lines.push((view.commitsWait ? colors.red : colors.yellow)(` ${printable(view.waitingFor)}`));
   for (const { member, at } of scheduledRestarts(view)) {
     lines.push(colors.yellow(` Restart of ${printable(member)} scheduled at: ${at}`));
   }
@@ -261,9 +267,11 @@ function footer(view: NodeView, colors: Colors): string[] {
   return lines;
 }
 
-/** The findings about the cluster as a whole, except the two that have lines of their own. */
+/** The findings about the cluster as a whole, except those that have lines of their own. */
 function clusterProblems(view: NodeView): Diagnosis[] {
-  return diagnose(view).filter(({ node, check }) => node === null && check !== "failover" && check !== "waiting");
+  return diagnose(view).filter(
+    ({ node, check }) => node === null && !["failover", "waiting", "copies"].includes(check),
+  );
 }
 
 function readinessFooter(view: NodeView, colors: Colors): string[] {
@@ -300,10 +308,11 @@ export function showHistory(view: NodeView, format: Format): string {
   const keys = ["index", "at", "kind", "token", "node", "lost_bytes", "lost_transactions", "description"];
   const columns = [
     { key: "at", title: "Time" },
-    { key: "kind", title: "Kind" },
+    { key: "event", title: "Event" },
     { key: "token", title: "Token" },
     { key: "node", title: "Node" },
     { key: "description", title: "Description" },
   ];
-  return formatted(format, rows, [keys, rows], () => prettyTable("", { columns, rows }, (_, text) => text));
+  const titled = rows.map((row) => ({ ...row, event: eventTitle(row.kind) }));
+  return formatted(format, rows, [keys, rows], () => prettyTable("", { columns, rows: titled }, (_, text) => text));
 }

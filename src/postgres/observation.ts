@@ -36,6 +36,8 @@ export interface ServerObservation {
   readonly flushLsn: Lsn | null;
   /** Primary: where its last commit ends. Absent if the server does not tell. */
   readonly commitLsn?: Lsn;
+  /** Primary: how long its oldest commit has been waiting for standbys. Absent if none is. */
+  readonly oldestCommitWaitMs?: number;
   readonly replayPaused: boolean;
   /** recovery_min_apply_delay */
   readonly replayDelayMs?: number;

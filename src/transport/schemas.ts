@@ -147,6 +147,7 @@ const coreGossip = v.object({
   synchronous: v.exactOptional(v.picklist(["async", "quorum"])),
   waitingFor: v.exactOptional(text),
   commitsWait: v.exactOptional(v.boolean()),
+  commitsStalled: v.exactOptional(v.literal(true)),
   stopping: v.exactOptional(v.boolean()),
   restartWaitMs: v.exactOptional(integer),
   scheduledRestart: v.exactOptional(scheduledRestartSchema),

@@ -31,6 +31,10 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "reference/server-configuration.md#invalid-configuration",
     "PostgreSQL accepts the configuration files on disk.",
   ],
+  copies: [
+    "concepts/guarantees.md#a-single-copy-in-quorum-mode",
+    "In quorum mode, a standby confirms each commit, provided that the cluster has a standby that is meant to.",
+  ],
   copy: ["reference/rejoin.md#re-cloning", "A base backup could read the data directory."],
   crash: [
     "reference/failure-modes.md#a-crash-on-a-healthy-host",

@@ -14,6 +14,7 @@ import {
 import { siteLosses } from "../../control/diagnosis/site-loss.js";
 import { promotionOutlook } from "../../control/standby-cluster/outlook.js";
 import { bySeverity, type Finding, unchecked } from "../../control/values/findings.js";
+import { commitCopies, describeSingleCopy, singleCopy } from "../../control/view/copies.js";
 import type { MemberView } from "../../control/view/node-view.js";
 import { parseFindings } from "../../transport/schemas.js";
 import {
@@ -35,7 +36,7 @@ export interface DoctorFlags extends TargetOptions {
   readonly format?: string;
   /** Also fail on warnings and on checks that could not run. */
   readonly strict?: boolean;
-  /** For `setup`, which says itself that the cluster has too few nodes for a failover. */
+  /** For `setup`, which says itself that the cluster has too few nodes for a failover. Its new standby is about to confirm commits. */
   readonly isBeingBuilt?: boolean;
 }
 
@@ -69,7 +70,7 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
   const outlook = failoverOutlook(view);
   const findings = [...diagnose(view), ...releaseFindings(members)].sort(bySeverity);
   const problems = groupByCause(findings).filter(
-    ({ cause, parts }) => !(flags.isBeingBuilt && cause.check === "failover" && parts.length === 0),
+    ({ cause, parts }) => !(flags.isBeingBuilt && ["failover", "copies"].includes(cause.check) && parts.length === 0),
   );
   const sites = siteLosses(view);
   const promotion = view.standbyCluster && promotionOutlook(view, await commitAges(agent, members));
@@ -78,6 +79,7 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
     failover_ready: outlook.ready,
     candidates: outlook.ready ? outlook.candidates : [],
     summary: describeOutlook(outlook),
+    commit_copies: commitCopies(view),
     verdicts,
     findings,
     sites,
@@ -85,10 +87,12 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
     ...(promotion && { promotion }),
   };
   const writes = writesVerdict(view, outlook, problems);
+  const single = singleCopy(view);
   const heading = [
     [...(writes === null ? [] : [writes]), ...verdicts]
       .map(({ level, text }) => paintFor(level, terminal)(printable(text)))
       .join("\n"),
+    ...(single?.isChosen ? [printable(describeSingleCopy(single))] : []),
     ...sites.map(({ text }) => printable(text)),
   ];
   const passed = `All ${problems.length === 0 ? "" : "other "}checks passed on ${printable(members.map(({ name }) => name).join(", "))}.`;

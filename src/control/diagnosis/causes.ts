@@ -34,6 +34,7 @@ const rules: ReadonlyMap<string, Rule> = new Map(
   Object.entries({
     failover: ofFailover,
     waiting: (finding, scene) => (finding.blocks.includes("writes") ? scene.lostHelper() : undefined),
+    copies: (_, scene) => scene.lostHelper(),
     streams: ({ subject }, scene) => (subject === "standbys" ? scene.lostHelper() : undefined),
     node: ofNode,
     generation: (_, scene) => (scene.view.isStopped ? scene.failover() : undefined),

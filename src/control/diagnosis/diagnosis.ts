@@ -4,6 +4,7 @@ import { policyProblems } from "../config/policy-problems.js";
 import { featureFindings } from "../features.js";
 import { operationFindings } from "../operations/view.js";
 import { bySeverity, type Finding, isProblem, type PlacedFinding, skipped, warning } from "../values/findings.js";
+import { singleCopy } from "../view/copies.js";
 import { lossFindings } from "../view/losses.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
 import { healthyPrimary, leadingMember, streamsWithoutConnections, withoutConnectionsText } from "../view/progress.js";
@@ -43,6 +44,7 @@ function gather(view: NodeView): PlacedFinding[] {
     return [{ ...warning("node", name, describeRemoval(name), readmissionHint), level: "error", node: name }];
   const ofCluster = [
     ...clusterFindings(view),
+    ...copyFindings(view),
     ...lossFindings(view.losses),
     ...topologyFindings(view),
     ...operationFindings(view),
@@ -90,22 +92,21 @@ function clusterFindings(view: NodeView): Finding[] {
   return [lacksPrimary ? blockingWrites(failover) : failover, ...blockedCommits];
 }
 
+function copyFindings(view: NodeView): Finding[] {
+  const single = singleCopy(view);
+  if (single === null || single.isChosen) return [];
+  const fix =
+    "Start a standby, or end its maintenance. It confirms commits when it has caught up. Until then, losing the primary's disk loses commits.";
+  return [warning("copies", "cluster", `commits have only one copy: ${single.why}`, fix)];
+}
+
 /** A policy is checked when it is set, but the members and their tags can change afterwards. */
-function topologyFindings({ policies = {}, members, synchronous, syncSet }: NodeView): Finding[] {
+function topologyFindings({ policies = {}, members, synchronous }: NodeView): Finding[] {
   const nodes = members.filter(({ role }) => role !== "witness");
   const orphans = nodes.filter(
     ({ tags }) => tags.replicatefrom && !nodes.some(({ name }) => name === tags.replicatefrom),
   );
-  const unused = syncSet?.acks === 0 ? nodes.filter(({ tags }) => tags.delayed) : [];
   return [
-    ...unused.map(({ name }) =>
-      warning(
-        "topology",
-        name,
-        `no standby confirms commits, because "${name}" is a delayed standby and no other is available`,
-        "Add a standby without recovery_min_apply_delay, or remove the delay.",
-      ),
-    ),
     ...policyProblems(policies, nodes, synchronous === "quorum").map(({ path, cause, hint }) =>
       warning("topology", path.join("."), `${path.join(".")}: ${cause}`, hint),
     ),

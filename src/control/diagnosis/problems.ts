@@ -3,6 +3,7 @@
 import { majorityOf } from "../state/queries.js";
 import { bySeverity, type Finding } from "../values/findings.js";
 import { byOrder } from "../values/order.js";
+import { describeSingleCopy, singleCopy } from "../view/copies.js";
 import type { NodeView } from "../view/node-view.js";
 import { hasVote, healthyPrimary } from "../view/progress.js";
 import type { Diagnosis } from "./diagnosis.js";
@@ -86,6 +87,8 @@ export function verdictsOf(view: NodeView, outlook: Outlook, problems: readonly 
   if (!outlook.ready && outage?.check !== "failover") add("error", describeOutlook(outlook));
   const other = verdicts.length === 0 ? problems.find(({ level }) => level === "error") : undefined;
   if (other) add("error", `The cluster needs repair: ${describe(other.cause)}.`);
+  const single = singleCopy(view);
+  if (single && !single.isChosen) add("warning", describeSingleCopy(single));
   if (unrestorable?.level === "warning") add("warning", `Nothing can be restored yet: ${unrestorable.problem}.`);
   if (outlook.ready) add(wouldTakeLong(outlook) ? "warning" : "ok", describeOutlook(outlook));
   return verdicts;

@@ -80,7 +80,7 @@ export function wayOutOfCommitWait(view: NodeView): string | null {
   // Asynchronous mode is refused while any quorum rule is set.
   const first = Object.keys(quorum).length > 0 ? `${unset(Object.keys(quorum))} and ` : "";
   const relax = binding.length > 0 ? unset(binding) : `${first}"pg_replica config set pg_replica.synchronous=async"`;
-  return `Start those standbys, or let them finish rejoining. To commit with fewer copies instead, run ${relax}.`;
+  return `Start those standbys, or let them finish rejoining. If they are running, check their disks and their connections to the primary. To commit with fewer copies instead, run ${relax}.`;
 }
 
 /** The rules under which a primary neither opens nor commits without a suitable standby. */

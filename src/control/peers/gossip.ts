@@ -165,6 +165,8 @@ export interface CoreGossip {
   readonly waitingFor?: string;
   /** Sent with a `waitingFor`: true if an open primary's commits wait for standbys. */
   readonly commitsWait?: boolean;
+  /** From a primary on which a commit has waited some seconds for standbys. It is only shown. Absent before 0.10.0. */
+  readonly commitsStalled?: true;
   /** Sent by a lease holder that is running `pre_promote`, ending recovery slowly or in need of a repair. */
   readonly promotionWait?: PromotionWait;
   readonly switchover?: SwitchoverProgress;

@@ -16,6 +16,7 @@ export type CheckName =
   | "compare"
   | "config"
   | "configuration"
+  | "copies"
   | "copy"
   | "crash"
   | "credentials"

@@ -105,6 +105,8 @@ export interface NodeView {
   readonly phase: Phase["kind"];
   /** `quorum` only while the guarantee is in force, regardless of the requested mode. */
   readonly synchronous: "async" | "quorum";
+  /** True if quorum mode is requested, but not in force yet. Absent before 0.10.0. */
+  readonly awaitsQuorumMode?: true;
   /** The synchronous set that an election would count with; absent in asynchronous mode. */
   readonly syncSet?: SyncSet;
   readonly policies?: Pick<ConfigDocument, "sites" | "quorum">;

@@ -118,6 +118,7 @@ export class Observer {
       writeLsn: status.writeLsn ?? null,
       flushLsn: status.flushLsn ?? null,
       ...(status.commitLsn && { commitLsn: status.commitLsn }),
+      ...(status.oldestCommitWaitMs ? { oldestCommitWaitMs: status.oldestCommitWaitMs } : {}),
       ...(status.lapses && { lapses: status.lapses }),
       replayPaused,
       replayDelayMs: settings.applyDelayMs,

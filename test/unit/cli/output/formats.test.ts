@@ -22,7 +22,8 @@ test("the table has patronictl's header and columns, the primary first", () => {
   assert.match(lines[3] ?? "", /\| a .*10\.0\.0\.1:5431 .* Primary .* running .* 3 .* 0\/3000148 .* leader/);
   assert.match(lines[4] ?? "", /\| b .*\[fd00::2\]:5432 .* Replica .* streaming .* 3\.0 MB .* voter/);
   assert.match(lines[5] ?? "", /\| c .* unknown .* unknown/);
-  assert.equal(new Set(lines.map((line) => line.length)).size, 1, "all lines are as wide");
+  assert.equal(new Set(lines.slice(0, 7).map((line) => line.length)).size, 1, "all lines are as wide");
+  assert.deepEqual(lines.slice(7), [" Commits have only one copy: the cluster is in asynchronous mode."]);
 });
 
 test("topology puts the standbys below their primary", () => {
@@ -142,7 +143,10 @@ test("yaml quotes what would be read as something else", () => {
 });
 
 test("history is printed as a table, or as rows in machine-readable formats", () => {
-  assert.match(showHistory(primaryView(), "pretty"), /2023-11-14T22:15:00\.000Z .* opened .* 4\.17 .* a .* a is open/);
+  assert.match(
+    showHistory(primaryView(), "pretty"),
+    /2023-11-14T22:15:00\.000Z .* Primary open .* 4\.17 .* a .* a is open/,
+  );
   const rows = JSON.parse(showHistory(primaryView(), "json")) as Array<{ index: number }>;
   assert.deepEqual(
     rows.map((row) => row.index),
