@@ -361,7 +361,7 @@ function ownSync(view: NodeView): MemberView["syncState"] {
   return ownMember(view)?.syncState ?? null;
 }
 
-/** "0.1.0" -> 100, as Patroni numbers its versions; a build without a version has none. */
+/** "1.2.3" -> 10203, as Patroni numbers its versions; a build without a version has none. */
 function versionNumber(version: string): number | null {
   const match = /^(\d+)\.(\d+)\.(\d+)/.exec(version);
   return match === null ? null : Number(match[1]) * 10_000 + Number(match[2]) * 100 + Number(match[3]);

@@ -1,7 +1,7 @@
 /** The compact, stable form of the view that the status page receives several times a second. */
 
 import { type Diagnosis, diagnose } from "../control/diagnosis/diagnosis.js";
-import { describeOutlook, failoverOutlook } from "../control/diagnosis/outlook.js";
+import { failoverOutlook } from "../control/diagnosis/outlook.js";
 import {
   type DoctorVerdict,
   groupByCause,
@@ -58,15 +58,17 @@ export interface PageProblem
 
 export interface PageReadiness {
   readonly ready: boolean;
-  readonly summary: string;
   readonly findings: readonly Diagnosis[];
-  /** This field and the next are absent if the page has reconnected to a node before 0.7.0. */
-  readonly verdicts?: readonly DoctorVerdict[];
-  readonly problems?: readonly PageProblem[];
+  readonly verdicts: readonly DoctorVerdict[];
+  readonly problems: readonly PageProblem[];
   /** The line that precedes the verdicts while the primary accepts writes. */
   readonly writes?: string;
 }
 
+/**
+ * During a rolling upgrade, a page can reconnect to a node of the previous or the next release. So the page must
+ * work without a field that this release adds, and a field that the previous release's page reads must stay.
+ */
 export interface PageState extends PageCards {
   /** The wall-clock time on the reporting node. */
   readonly atMs: number;
@@ -92,8 +94,7 @@ export interface PageState extends PageCards {
   /** True if a primary reports that it accepts writes. */
   readonly writable: boolean;
   readonly members: readonly PageMember[];
-  /** Absent if the page has reconnected to a 0.1.0 node. */
-  readonly readiness?: PageReadiness;
+  readonly readiness: PageReadiness;
   /** The newest operation, if any. */
   readonly operation?: OperationBody;
   /** True while that operation has stopped the cluster. */
@@ -101,10 +102,9 @@ export interface PageState extends PageCards {
   /** The step at which a switchover is. */
   readonly switchover?: string;
   readonly scheduled?: NonNullable<NodeView["scheduled"]>;
-  /** This field and the next are absent if the page has reconnected to a node before 0.4.0. */
-  readonly slots?: readonly PageSlot[];
+  readonly slots: readonly PageSlot[];
   /** Null if the primary does not archive. */
-  readonly archive?: PageArchive | null;
+  readonly archive: PageArchive | null;
   /** True if this endpoint accepts authenticated changes. */
   readonly takesChanges: boolean;
 }
@@ -177,7 +177,6 @@ function pageReadiness(view: NodeView, findings: readonly Diagnosis[]): PageRead
   const writes = writesVerdict(view, outlook, problems);
   return {
     ready: outlook.ready,
-    summary: describeOutlook(outlook),
     findings,
     verdicts: verdictsOf(view, outlook, problems),
     ...(writes && { writes: writes.text }),

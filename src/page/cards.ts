@@ -14,7 +14,7 @@ export function showCards(state: PageState): void {
   const lines = activities(state, localTime);
   byId("activities").hidden = lines.length === 0;
   showLines(byId("activities-lines"), lines);
-  showSlots(state.slots ?? []);
+  showSlots(state.slots);
 }
 
 function showSummary(id: string, summary: Summary | null): void {

@@ -99,7 +99,7 @@ export function pill(state: PageState): { readonly text: string; readonly tone: 
     if (!state.writable) return { text: "no primary accepts writes", tone: "bad" };
   } else if (!state.members.some(({ isStandbyLeader }) => isStandbyLeader))
     return { text: "no standby leader", tone: "bad" };
-  else if (state.readiness?.findings.some(({ check }) => check === "upstream"))
+  else if (state.readiness.findings.some(({ check }) => check === "upstream"))
     return { text: "not following the upstream", tone: "warn" };
   if (state.paused) return { text: "failover paused", tone: "warn" };
   const troubled = state.members.some((member) => memberTone(member) !== "idle" && memberTone(member) !== "good");

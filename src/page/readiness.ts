@@ -1,16 +1,15 @@
 /** The page's first card: the verdicts of `doctor`, and what needs fixing. */
-import type { PageProblem, PageState } from "../http/page-model.js";
+import type { PageProblem, PageReadiness } from "../http/page-model.js";
 import { byId, element, hasChanged, setText, setTone } from "./dom.js";
 
 const tones = { error: "bad", warning: "warn", unknown: "idle" };
 
 /** Hides the card if readiness is not known. */
-export function showReadiness(readiness: PageState["readiness"]): void {
+export function showReadiness(readiness: PageReadiness | undefined): void {
   if (!hasChanged(byId("readiness"), readiness)) return;
   byId("readiness").hidden = readiness === undefined;
   if (readiness === undefined) return;
-  const { summary, findings, writes, verdicts = [{ text: summary }] } = readiness;
-  const problems = readiness.problems ?? findings.map((finding) => ({ ...finding, fixes: [finding.fix], effects: [] }));
+  const { writes, verdicts, problems } = readiness;
   const worst = problems.find(({ level }) => level !== "unknown");
   setText(byId("outlook"), [...(writes === undefined ? [] : [writes]), ...verdicts.map(({ text }) => text)].join("\n"));
   setTone(byId("verdict"), worst === undefined ? "good" : tones[worst.level]);

@@ -8,7 +8,7 @@ export interface Status {
   readonly tone: Tone;
 }
 
-/** A small card's content. The functions return null to hide the card, as for a node that is too old to report it. */
+/** A small card's content. The functions return null to hide the card. */
 export interface Summary {
   readonly status: Status;
   readonly lines: readonly string[];
@@ -36,7 +36,7 @@ export function poolerSummary({ poolers, node }: PageState): Summary | null {
 
 export function archiveSummary({ archive, upstream }: PageState): Summary | null {
   // Only a primary records its archiver's progress.
-  if (archive === undefined || upstream !== undefined) return null;
+  if (upstream !== undefined) return null;
   if (archive === null) {
     return { status: { text: "off", tone: "idle" }, lines: ["Point-in-time recovery needs archive_mode = on."] };
   }

@@ -41,7 +41,7 @@ test("the findings of a member and of the cluster are in doctor, list and the pa
   assert.match(expected.join(), /replicatefrom=gone.*first problem.*second problem/);
   for (const problem of expected) assert(showCluster(view, { format: "pretty", colors }).includes(problem), problem);
   assert.deepEqual(problems(JSON.parse(showCluster(view, { format: "json", colors })).findings), expected);
-  assert.deepEqual(problems(pageState(view, false).readiness?.findings), expected);
+  assert.deepEqual(problems(pageState(view, false).readiness.findings), expected);
 });
 
 test("a finding that repeats part of an access rule does so in doctor, but not in the page's events", () => {

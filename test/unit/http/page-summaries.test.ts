@@ -103,7 +103,7 @@ test("switchovers, rejoins, tasks and schedules are listed as work in progress",
   ]);
 });
 
-test("the page claims nothing about poolers or archiving while an older node reports", () => {
-  const { poolers: _poolers, archive: _archive, ...old }: PageState = stateOf();
-  assert.deepEqual([poolerSummary(old), archiveSummary(old)], [null, null]);
+test("the page claims nothing about proxies if their feature reports nothing", () => {
+  const { poolers: _poolers, ...state }: PageState = stateOf();
+  assert.equal(poolerSummary(state), null);
 });
