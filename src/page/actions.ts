@@ -1,6 +1,10 @@
 /** Switchover and pause controls. They need the HTTP token, which is kept only in this module's memory. */
 import type { PageState } from "../http/page-model.js";
 import { byId, element, setText, setTone } from "./dom.js";
+import { clockText } from "./layout.js";
+
+/** A result describes a moment, and would soon contradict the rest of the page. The history keeps what happened. */
+const resultShownMs = 20_000;
 
 export class Actions {
   readonly #off = byId("actions-off");
@@ -18,6 +22,7 @@ export class Actions {
   #home = true;
   /** Whether that node takes changes. Requests go only there, so another node's answer does not count. */
   #isOffered = false;
+  #resultTimer = 0;
 
   constructor() {
     this.#unlock.addEventListener("submit", (event) => {
@@ -27,12 +32,6 @@ export class Actions {
     byId("lock").addEventListener("click", () => this.#forget(""));
     onPress(this.#pause, () => void this.#run(this.#state?.paused === true ? "/resume" : "/pause", {}));
     onPress(this.#switchover, () => this.#ask());
-    this.#dialog.addEventListener("close", () => {
-      if (this.#dialog.returnValue !== "ok") return;
-      const candidate = this.#candidate.value;
-      const leader = this.#state?.primary ?? "";
-      void this.#run("/switchover", candidate === "" ? { leader } : { leader, candidate });
-    });
   }
 
   show(state: PageState, home: boolean): void {
@@ -77,9 +76,11 @@ export class Actions {
     this.#input.focus();
   }
 
+  /** The request names the primary that the dialog shows, so the agent refuses it if another node has taken over. */
   #ask(): void {
     const state = this.#state;
     if (state === null) return;
+    const leader = state.primary;
     const able = state.members.filter(
       (member) => member.role === "standby" && member.state === "streaming" && member.electable,
     );
@@ -89,15 +90,20 @@ export class Actions {
     );
     setText(
       byId("confirm-text"),
-      `${state.primary} will shut down cleanly, and the new primary will accept writes once it has all the WAL. No data is lost; writes pause briefly.`,
+      `${leader} will shut down cleanly, and the new primary will accept writes once it has all the WAL. No data is lost; writes pause briefly.`,
     );
     this.#dialog.returnValue = "";
+    this.#dialog.onclose = () => {
+      if (this.#dialog.returnValue !== "ok") return;
+      const candidate = this.#candidate.value;
+      void this.#run("/switchover", candidate === "" ? { leader } : { leader, candidate });
+    };
     this.#dialog.showModal();
   }
 
   async #run(path: string, body: unknown): Promise<void> {
     if (this.#token === null) return;
-    this.#say("Asked…", "idle");
+    this.#show("Asked…", "idle");
     const { status, text } = await this.#post(path, body, this.#token);
     if (status === 401) this.#forget(text);
     else this.#say(text, status >= 200 && status < 300 ? "good" : "bad");
@@ -116,7 +122,14 @@ export class Actions {
     }
   }
 
+  /** Shows a result with its time, and removes it later. */
   #say(text: string, tone: string): void {
+    this.#show(text === "" ? "" : `${clockText(Date.now())}: ${text}`, tone);
+    this.#resultTimer = window.setTimeout(() => this.#show("", "idle"), resultShownMs);
+  }
+
+  #show(text: string, tone: string): void {
+    clearTimeout(this.#resultTimer);
     setText(this.#result, text);
     setTone(this.#result, tone);
   }

@@ -2,16 +2,14 @@
 import type { PageState } from "../http/page-model.js";
 import type { PageSlot } from "../http/page-retention.js";
 import { byId, element, hasChanged, setText, setTone } from "./dom.js";
-import { bytesText } from "./layout.js";
+import { bytesText, dateTimeText } from "./layout.js";
 import { activities, archiveSummary, backupSummary, poolerSummary, type Summary, slotStatus } from "./summaries.js";
-
-export const localTime = (atMs: number): string => new Date(atMs).toLocaleString();
 
 export function showCards(state: PageState): void {
   showSummary("poolers", poolerSummary(state));
   showSummary("archive", archiveSummary(state));
-  showSummary("backups", backupSummary(state, localTime));
-  const lines = activities(state, localTime);
+  showSummary("backups", backupSummary(state, dateTimeText));
+  const lines = activities(state, dateTimeText);
   byId("activities").hidden = lines.length === 0;
   showLines(byId("activities-lines"), lines);
   showSlots(state.slots);

@@ -4,8 +4,7 @@ import type { PageEvent, PageState } from "../http/page-model.js";
 export interface ConnectionEvents {
   onState(state: PageState): void;
   onHistory(events: readonly PageEvent[]): void;
-  /** @param next the origin to try next */
-  onLost(next: string): void;
+  onLost(): void;
 }
 
 /** Events arrive four times a second, so this much silence means that the connection is lost. */
@@ -73,11 +72,14 @@ export class Connection {
     this.#watchdog = window.setTimeout(() => this.#lost(source), silenceMs);
   }
 
-  /** Records the fallback nodes, with the page's own node first. */
+  /**
+   * Records the fallback nodes, with the page's own node first. Nodes share their events only with pages at a member's
+   * address, so a page that was opened by another name has no fallback.
+   */
   #learn(state: PageState): void {
     const current = this.#turn;
     const known = state.members.flatMap((member) => (member.origin === null ? [] : [member.origin]));
-    this.#origins = [...new Set([location.origin, ...known])];
+    this.#origins = [...new Set([location.origin, ...(known.includes(location.origin) ? known : [])])];
     this.#tried = Math.max(0, this.#origins.indexOf(current));
   }
 
@@ -87,7 +89,7 @@ export class Connection {
     source.close();
     this.#source = null;
     this.#tried += 1;
-    this.#events.onLost(this.#turn);
+    this.#events.onLost();
     setTimeout(() => this.#open(), retryMs);
   }
 }

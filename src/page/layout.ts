@@ -1,6 +1,6 @@
 /** Computes the topology diagram's node positions, arrow labels and headline. */
 import { replicationTree } from "../control/view/tree.js";
-import type { PageMember, PageState } from "../http/page-model.js";
+import type { PageMember, PageReadiness, PageState } from "../http/page-model.js";
 
 export type Tone = "good" | "warn" | "bad" | "idle";
 
@@ -55,7 +55,13 @@ export function layOut(state: PageState): Layout {
 
 export function lagText(member: PageMember): string {
   if (member.role === "primary" || member.role === "witness") return "";
-  return member.lagBytes === null ? "unknown" : bytesText(member.lagBytes);
+  return member.lagBytes === null || member.state === "unreachable" ? "unknown" : bytesText(member.lagBytes);
+}
+
+/** An unreachable member's position is the last that it reported. */
+export function positionText({ lsn, state }: PageMember): string {
+  if (lsn === null) return "unknown";
+  return state === "unreachable" ? `was ${lsn}` : lsn;
 }
 
 export function bytesText(bytes: number): string {
@@ -101,9 +107,22 @@ export function pill(state: PageState): { readonly text: string; readonly tone: 
     return { text: "no standby leader", tone: "bad" };
   else if (state.readiness.findings.some(({ check }) => check === "upstream"))
     return { text: "not following the upstream", tone: "warn" };
+  const { readiness } = state;
+  const blocker = readiness.findings.find(({ blocks }) => blocks.includes("writes"));
+  if (blocker) return { text: blocker.check === "waiting" ? "commits are waiting" : "writes may fail", tone: "bad" };
   if (state.paused) return { text: "failover paused", tone: "warn" };
   const troubled = state.members.some((member) => memberTone(member) !== "idle" && memberTone(member) !== "good");
-  return troubled ? { text: "degraded", tone: "warn" } : { text: "healthy", tone: "good" };
+  const tone = readinessTone(readiness);
+  if (troubled) return { text: "degraded", tone: tone === "bad" ? tone : "warn" };
+  if (!readiness.ready) return { text: "cannot fail over", tone };
+  return { text: { bad: "needs repair", warn: "needs attention", good: "healthy" }[tone], tone };
+}
+
+/** The tone of the worst verdict or problem. A check that could not run does not count. */
+export function readinessTone({ verdicts, problems }: PageReadiness): Exclude<Tone, "idle"> {
+  const levels = [...verdicts, ...problems].map(({ level }) => level);
+  if (levels.includes("error")) return "bad";
+  return levels.includes("warning") ? "warn" : "good";
 }
 
 /** Names the mode that is in force, which decides whether a failover can lose commits. */
@@ -168,6 +187,23 @@ export function eventTone(kind: string): Tone {
   if (kind === "opened") return "good";
   if (kind === "begin" || kind === "release" || /cancel/i.test(kind)) return "warn";
   return "idle";
+}
+
+const padded = (value: number, digits = 2) => String(value).padStart(digits, "0");
+
+/** In the browser's time zone, as are all times on the page. */
+export function clockText(atMs: number): string {
+  return new Date(atMs).toTimeString().slice(0, 8);
+}
+
+export function dateTimeText(atMs: number): string {
+  const at = new Date(atMs);
+  return `${at.getFullYear()}-${padded(at.getMonth() + 1)}-${padded(at.getDate())} ${clockText(atMs)}`;
+}
+
+/** The steps of a failover are milliseconds apart. */
+export function eventTimeText(atMs: number): string {
+  return `${dateTimeText(atMs)}.${padded(new Date(atMs).getMilliseconds(), 3)}`;
 }
 
 export function secondsText(ms: number | null): string {

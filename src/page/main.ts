@@ -1,11 +1,23 @@
 /** Entry point of the status page: renders the event stream and reports a lost connection. */
 import type { PageEvent, PageMember, PageState } from "../http/page-model.js";
 import { Actions } from "./actions.js";
-import { localTime, showCards } from "./cards.js";
+import { showCards } from "./cards.js";
 import { Connection } from "./connection.js";
 import { byId, element, hasChanged, setText, setTone } from "./dom.js";
+import { type Report, showCurrent, showStale } from "./freshness.js";
 import { lastChangeText } from "./last-change.js";
-import { eventTone, headline, lagText, modeText, pill, roleText, secondsText } from "./layout.js";
+import {
+  dateTimeText,
+  eventTimeText,
+  eventTone,
+  headline,
+  lagText,
+  modeText,
+  pill,
+  positionText,
+  roleText,
+  secondsText,
+} from "./layout.js";
 import { showOperation } from "./operation.js";
 import { Plots } from "./plots.js";
 import { showReadiness } from "./readiness.js";
@@ -14,10 +26,12 @@ import { Topology } from "./topology.js";
 const topology = new Topology(byId("topology"));
 const plots = new Plots();
 const actions = new Actions();
+let lastReport: Report | null = null;
 
 const connection = new Connection({
   onState: (state) => {
-    byId("banner").hidden = true;
+    lastReport = { state, receivedAtMs: Date.now() };
+    showCurrent(state);
     const home = connection.origin === location.origin;
     setText(byId("from"), `reported by ${state.node}${home ? "" : "; the node that served this page is unreachable"}`);
     setText(byId("cluster"), state.name ?? "pg_replica");
@@ -37,10 +51,10 @@ const connection = new Connection({
     actions.show(state, home);
   },
   onHistory: showEvents,
-  onLost: (next) => {
-    const banner = byId("banner");
-    setText(banner, `The connection is lost, and this page is out of date. Trying ${next} …`);
-    banner.hidden = false;
+  onLost: () => {
+    showStale(lastReport);
+    if (lastReport !== null) showRows(lastReport.state, Date.now() - lastReport.receivedAtMs);
+    plots.lost();
     setText(byId("pill"), "connection lost");
     setTone(byId("pill"), "bad");
     showReadiness(undefined);
@@ -70,8 +84,9 @@ function showFacts(state: PageState): void {
   });
 }
 
-function showRows(state: PageState): void {
-  const rows = state.members.map(rowOf);
+/** @param ageMs the time since the state was received, or null while it is current */
+function showRows(state: PageState, ageMs: number | null = null): void {
+  const rows = state.members.map((member) => rowOf(member, ageMs));
   if (!hasChanged(byId("rows"), rows)) return;
   byId("rows").replaceChildren(
     ...rows.map(([name = "", ...cells]) =>
@@ -88,40 +103,34 @@ function showRows(state: PageState): void {
 /** TL, LSN, lag; counted after the name. */
 const numeric = new Set([3, 4, 5]);
 
-function rowOf(member: PageMember): string[] {
+function rowOf(member: PageMember, ageMs: number | null): string[] {
   return [
     member.name,
     `${member.host}:${member.port}`,
     roleText(member),
     [member.state, member.pendingRestart && "restart pending", member.versions].filter(Boolean).join(", "),
     member.timeline === null ? "" : String(member.timeline),
-    member.lsn ?? "unknown",
+    positionText(member),
     lagText(member),
     member.raftRole,
     member.upstream ?? "",
     member.tags.join(", "),
-    heardText(member.lastSeenMs),
+    heardText(member.lastSeenMs, ageMs),
   ];
 }
 
-function heardText(ms: number | null): string {
+function heardText(ms: number | null, ageMs: number | null): string {
   if (ms === null) return "never";
-  return ms < 2000 ? "now" : `${Math.round(ms / 1000)} s ago`;
+  return ms < 2000 && ageMs === null ? "now" : `${Math.round((ms + (ageMs ?? 0)) / 1000)} s ago`;
 }
 
 function showEvents(events: readonly PageEvent[]): void {
-  setText(byId("last-change"), lastChangeText(events, localTime));
+  setText(byId("last-change"), lastChangeText(events, dateTimeText));
   byId("events").replaceChildren(
     ...[...events].reverse().map((event) => {
-      const at = new Date(event.atMs);
       const chip = element("span", { class: "chip", "data-tone": eventTone(event.kind) }, event.kind);
-      const time = element("time", { datetime: at.toISOString(), title: at.toLocaleString() }, clockText(at));
+      const time = element("time", { datetime: new Date(event.atMs).toISOString() }, eventTimeText(event.atMs));
       return element("li", {}, time, chip, element("span", {}, event.text));
     }),
   );
-}
-
-function clockText(at: Date): string {
-  const two = (value: number) => String(value).padStart(2, "0");
-  return `${two(at.getHours())}:${two(at.getMinutes())}:${two(at.getSeconds())}.${String(at.getMilliseconds()).padStart(3, "0")}`;
 }

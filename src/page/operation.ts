@@ -1,6 +1,7 @@
 /** The card of the newest operation. It knows no kind of operation, because the record describes each step. */
 import type { PageState } from "../http/page-model.js";
 import { byId, element, hasChanged, setText } from "./dom.js";
+import { dateTimeText } from "./layout.js";
 
 /** Any other status means that the step is under way. */
 const tones: Readonly<Record<string, string>> = { pending: "idle", succeeded: "good", failed: "bad", canceled: "idle" };
@@ -18,7 +19,7 @@ export function showOperation(operation: PageState["operation"]): void {
   setText(byId("operation-title"), hasEnded ? "Latest operation" : "Running operation");
   setText(byId("operation-summary"), summary);
   setText(byId("operation-hint"), error?.hint ?? "");
-  setText(byId("operation-origin"), `requested by ${requested_by} at ${new Date(started_at).toLocaleString()}`);
+  setText(byId("operation-origin"), `requested by ${requested_by} at ${dateTimeText(Date.parse(started_at))}`);
   byId("operation-steps").replaceChildren(
     ...steps.map(({ status, description, warnings }) =>
       element(

@@ -2,7 +2,7 @@
 import uPlot from "uplot";
 import type { PageState } from "../http/page-model.js";
 import { byId, setText } from "./dom.js";
-import { bytesText, secondsText } from "./layout.js";
+import { bytesText, clockText, secondsText } from "./layout.js";
 
 const keptSeconds = 300;
 const height = 190;
@@ -53,6 +53,13 @@ class Plot {
     } else this.#plot.setData(this.#data());
   }
 
+  /** Ends the curves, so that no line is drawn across a time without reports. */
+  interrupt(): void {
+    const at = this.#times.at(-1);
+    const isDrawn = [...this.#values.values()].some((points) => points.at(-1) !== null);
+    if (at !== undefined && isDrawn) this.add(at * 1000 + 1, new Map());
+  }
+
   #data(): uPlot.AlignedData {
     return [this.#times, ...this.#values.values()] as uPlot.AlignedData;
   }
@@ -76,7 +83,7 @@ class Plot {
           y: { range: (_plot, _low, top) => [0, Math.max(this.#minTop, (top ?? 0) * 1.1)] },
         },
         axes: [
-          { ...axis, space: 72, values: (_plot, ticks) => ticks.map(clockText) },
+          { ...axis, space: 72, values: (_plot, ticks) => ticks.map((seconds) => clockText(seconds * 1000)) },
           { ...axis, size: 76, values: (_plot, ticks) => ticks.map((tick) => format(tick)) },
         ],
         series: [
@@ -94,11 +101,6 @@ class Plot {
       this.#parent,
     );
   }
-}
-
-/** Formats a time in the browser's time zone, like the event list. */
-function clockText(seconds: number): string {
-  return new Date(seconds * 1000).toTimeString().slice(0, 8);
 }
 
 export class Plots {
@@ -122,6 +124,13 @@ export class Plots {
       lags.map(([name, lag]) => `${name} ${lag === null ? "unknown" : bytesText(lag)}`).join(", "),
     );
     label(this.#leaseParent, this.#leaseNow, "Lease time left, now", secondsText(state.leaseRemainingMs));
+  }
+
+  lost(): void {
+    this.#lag.interrupt();
+    this.#lease.interrupt();
+    label(this.#lagParent, this.#lagNow, "Replication lag, now", "unknown");
+    label(this.#leaseParent, this.#leaseNow, "Lease time left, now", "unknown");
   }
 }
 

@@ -1,6 +1,7 @@
 /** The page's first card: the verdicts of `doctor`, and what needs fixing. */
 import type { PageProblem, PageReadiness } from "../http/page-model.js";
 import { byId, element, hasChanged, setText, setTone } from "./dom.js";
+import { readinessTone } from "./layout.js";
 
 const tones = { error: "bad", warning: "warn", unknown: "idle" };
 
@@ -10,9 +11,8 @@ export function showReadiness(readiness: PageReadiness | undefined): void {
   byId("readiness").hidden = readiness === undefined;
   if (readiness === undefined) return;
   const { writes, verdicts, problems } = readiness;
-  const worst = problems.find(({ level }) => level !== "unknown");
   setText(byId("outlook"), [...(writes === undefined ? [] : [writes]), ...verdicts.map(({ text }) => text)].join("\n"));
-  setTone(byId("verdict"), worst === undefined ? "good" : tones[worst.level]);
+  setTone(byId("verdict"), readinessTone(readiness));
   byId("findings").replaceChildren(...problems.map(problemItem));
 }
 

@@ -1,7 +1,7 @@
 /** Draws the replication topology. Boxes are reused so that they move to their new places. */
 import type { PageState } from "../http/page-model.js";
 import { setText, setTone, svg } from "./dom.js";
-import { boxHeight, boxWidth, headline, layOut, memberTone, type Place, roleText } from "./layout.js";
+import { boxHeight, boxWidth, headline, layOut, memberTone, type Place, positionText, roleText } from "./layout.js";
 
 interface Box {
   readonly group: SVGElement;
@@ -72,7 +72,10 @@ export class Topology {
     setText(box.host, `${member.host}:${member.port}${member.site ? ` · ${member.site}` : ""}`);
     const leads = member.raftRole === "leader" ? "Raft leader" : member.raftRole;
     setText(box.state, `${member.maintenance ? "maintenance" : member.state} · ${leads}`);
-    setText(box.lsn, member.lsn === null ? "position unknown" : `TL ${member.timeline ?? "?"} · ${member.lsn}`);
+    setText(
+      box.lsn,
+      member.lsn === null ? "position unknown" : `TL ${member.timeline ?? "?"} · ${positionText(member)}`,
+    );
   }
 
   #drawEdges(arrows: ReturnType<typeof layOut>["arrows"]): void {

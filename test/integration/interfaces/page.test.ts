@@ -33,12 +33,19 @@ const { scenario } = useCluster({ names: ["db1", "db2", "db3"], failoverTimeoutM
 let pooler: TestPooler | undefined;
 after(() => Promise.all([browser?.close(), pooler?.stop()]));
 
+interface PageOptions {
+  readonly colorScheme?: "light" | "dark";
+  readonly host?: string;
+  /** Lets the test advance the page's timers. */
+  readonly controlsClock?: boolean;
+}
+
 /** The page of `node`. Anything that the browser complains of fails the test. */
 async function onPage(
   cluster: DemoCluster,
   node: string,
   body: (page: Page) => Promise<void>,
-  colorScheme: "light" | "dark" = "light",
+  { colorScheme = "light", host = "127.0.0.1", controlsClock = false }: PageOptions = {},
 ): Promise<void> {
   const context = await browser.newContext({
     viewport: { width: 1280, height: 1180 },
@@ -57,7 +64,8 @@ async function onPage(
         complaints.push(message.text());
       }
     });
-    await page.goto(`http://127.0.0.1:${cluster.node(node).httpPort}/`);
+    if (controlsClock) await page.clock.install();
+    await page.goto(`http://${host}:${cluster.node(node).httpPort}/`);
     // As text: the tests are compiled without the browser's types.
     await page.evaluate(`
       globalThis.seen = [];
@@ -178,6 +186,7 @@ scenario(
             await sees(page, `#rows tr[data-member=${name}]`, /Replica.*streaming/);
           }
           await sees(page, "#events li", "opened");
+          await sees(page, "#events time", /^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}$/);
           await waitInPage(page, `document.querySelectorAll(".plot canvas").length === 2`);
           await sees(page, "#last-change", `Node ${primary} has been the primary since`);
           assert.equal(await page.locator("#facts").isVisible(), false);
@@ -187,7 +196,7 @@ scenario(
           await sees(page, "#facts", /Term.*Token.*Lease left/);
           await expectAccessible(page, scheme);
         },
-        scheme,
+        { colorScheme: scheme },
       );
     }
   },
@@ -282,6 +291,31 @@ scenario("pause, resume and switchover work with the token, using only the keybo
   assert.equal(after.primary, standby);
 });
 
+scenario("a dialog that names a former primary is refused, and the result does not stay", async (cluster) => {
+  const { primary, standby, other } = await standbysOf(cluster);
+  await onPage(
+    cluster,
+    standby,
+    async (page) => {
+      await sees(page, "#pill", "healthy");
+      await unlock(page, await configureHttpToken(cluster, standby));
+      await page.keyboard.press("Enter");
+      await sees(page, "#confirm-text", `${primary} will shut down`);
+      await succeed(cluster, primary, "switchover", "--candidate", other, "--yes");
+      await cluster.waitForHealthy();
+      await sees(page, "#headline", `${other} is the primary, and 2 of 2`);
+      const before = await standing(cluster);
+      await page.locator("#confirm button[value=ok]").click();
+      await sees(page, "#result", `${primary} is not the primary: the primary is ${other}`);
+      await page.clock.fastForward(20_000);
+      assert.equal(await page.locator("#result").textContent(), "");
+      const after = await standing(cluster);
+      assert.deepEqual([after.primary, after.token], [other, before.token]);
+    },
+    { controlsClock: true },
+  );
+});
+
 scenario("the page shows scheduled work, and a running operation above the topology", async (cluster) => {
   const { primary, standby, other } = await standbysOf(cluster);
   const isAboveTopology = async (page: Page) => {
@@ -310,7 +344,7 @@ scenario("the page shows scheduled work, and a running operation above the topol
       await pooler?.stop();
       await sees(page, "#poolers", "none connected");
     },
-    "dark",
+    { colorScheme: "dark" },
   );
 });
 
@@ -337,4 +371,42 @@ scenario("the page reports a lost connection, falls back to another node, and re
     await sees(page, "#from", new RegExp(`^reported by ${standby}$`));
     await sees(page, "#pill", "healthy");
   });
+});
+
+scenario("a page opened by a DNS name looks stale when its node is lost, and links to the others", async (cluster) => {
+  const { primary, standby, other } = await standbysOf(cluster);
+  await onPage(
+    cluster,
+    standby,
+    async (page) => {
+      const filterOfMembers = () =>
+        page.evaluate<string>(`getComputedStyle(document.getElementById("members")).filter`);
+      await sees(page, "#pill", "healthy");
+      assert.equal(await filterOfMembers(), "none");
+      await unlock(page, await configureHttpToken(cluster, standby));
+      await cluster.node(standby).killHost();
+      await sees(page, "#banner", /out of date since \d{4}-/);
+      await sees(page, "#headline", "The state of the cluster is unknown");
+      await sees(page, `#rows tr[data-member=${primary}]`, /s ago$/);
+      await sees(page, "#lag-now", "unknown");
+      assert.equal(await page.title(), "connection lost · pg_replica");
+      assert.equal(await filterOfMembers(), "grayscale(1)");
+      assert.deepEqual((await page.locator("#banner a").allTextContents()).sort(), [primary, other].sort());
+      await page.screenshot({ fullPage: true, path: join(keptImages, "stale.png") });
+      await expectFitsPhone(page, "stale");
+      await expectAccessible(page, "while out of date");
+
+      const [request] = await Promise.all([
+        page.waitForRequest((sent) => sent.isNavigationRequest()),
+        page.getByRole("link", { name: other }).click(),
+      ]);
+      assert.equal(request.url(), `http://127.0.0.1:${cluster.node(other).httpPort}/ui`);
+      const { authorization, referer } = await request.allHeaders();
+      assert.deepEqual([authorization, referer], [undefined, undefined]);
+      await sees(page, "#from", new RegExp(`^reported by ${other}$`));
+      cluster.node(standby).startHost();
+      await sees(page, "#pill", "healthy");
+    },
+    { host: "localhost" },
+  );
 });

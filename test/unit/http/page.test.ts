@@ -2,9 +2,19 @@ import assert from "node:assert/strict";
 import { Writable } from "node:stream";
 import { test } from "node:test";
 import { newOperation } from "../../../src/control/operations/progress.js";
+import { type Finding, warning } from "../../../src/control/values/findings.js";
 import { EventStream } from "../../../src/http/event-stream.js";
 import { memberOrigin, pageState } from "../../../src/http/page-model.js";
-import { headline, layOut, memberTone, modeText, pill } from "../../../src/page/layout.js";
+import {
+  eventTimeText,
+  headline,
+  lagText,
+  layOut,
+  memberTone,
+  modeText,
+  pill,
+  positionText,
+} from "../../../src/page/layout.js";
 import { waitFor } from "../../harness/wait.js";
 import { createApp } from "./app.js";
 import { fakeMember, primaryView, standbyView } from "./fake-view.js";
@@ -137,6 +147,43 @@ test("the summary covers a healthy cluster, a pause, a failover and a lost major
   assert.equal(memberTone(degraded.members[2]), "bad");
 });
 
+test("the pill is never healthy above a warning or an error", () => {
+  const pillWith = (finding: Finding) => {
+    const members = [fakeMember(1, "a"), fakeMember(2, "b", { findings: [finding] }), fakeMember(3, "c")];
+    return pill(pageState(primaryView({ members }), false));
+  };
+  const finding = warning("settings", "work_mem", "it differs", "Change it.");
+  assert.deepEqual(pillWith(finding), { text: "needs attention", tone: "warn" });
+  assert.deepEqual(pillWith({ ...finding, level: "error" }), { text: "needs repair", tone: "bad" });
+  assert.deepEqual(pillWith({ ...finding, level: "unknown" }), { text: "healthy", tone: "good" });
+  const alone = pageState(primaryView({ members: [fakeMember(1, "a")] }), false);
+  assert.deepEqual(pill(alone), { text: "cannot fail over", tone: "bad" });
+});
+
+test("while commits wait, the page says so and does not say that writes are accepted, even if failover is paused", () => {
+  const waiting = { synchronous: "quorum", commitsWait: true, waitingFor: "commits wait for b or c" } as const;
+  for (const paused of [false, true]) {
+    const state = pageState(primaryView({ ...waiting, paused }), false);
+    assert.deepEqual(pill(state), { text: "commits are waiting", tone: "bad" });
+    assert.equal(state.readiness.writes, undefined);
+  }
+});
+
+test("an unreachable member's position is shown as past, and its lag as unknown", () => {
+  const members = [fakeMember(2, "b"), fakeMember(3, "c", { role: "stopped", state: "unreachable" })];
+  assert.deepEqual(
+    pageState(standbyView({ members }), false).members.map((member) => [positionText(member), lagText(member)]),
+    [
+      ["0/3000148", "16 B"],
+      ["was 0/3000148", "unknown"],
+    ],
+  );
+});
+
+test("the time of an event has its date", () => {
+  assert.equal(eventTimeText(new Date(2026, 0, 2, 3, 4, 5, 6).getTime()), "2026-01-02 03:04:05.006");
+});
+
 test("the page names the mode that is in force", () => {
   assert.equal(modeText(pageState(primaryView({ synchronous: "async" }), false)), "Asynchronous mode");
   assert.equal(modeText(pageState(primaryView({ synchronous: "quorum" }), false)), "Quorum mode");
@@ -150,10 +197,18 @@ test("a cluster that an operation has stopped is not shown as failed", () => {
   assert.match(headline(stopped), /^The cluster is stopped for the /);
 });
 
-test("a node in maintenance is mentioned in the summary but is not a problem", () => {
-  const away = fakeMember(3, "c", { role: "stopped", state: "unreachable", maintenance: { sinceMs: 1 } });
+test("a node in maintenance is mentioned in the summary, but does not count as degraded", () => {
+  const away = fakeMember(3, "c", {
+    role: "stopped",
+    state: "unreachable",
+    lastSeenMs: null,
+    maintenance: { sinceMs: 1 },
+  });
   const state = pageState(primaryView({ members: [fakeMember(1, "a"), fakeMember(2, "b"), away] }), true);
-  assert.deepEqual(pill(state), { text: "healthy", tone: "good" });
+  assert.equal(pill(state).text, "cannot fail over");
+  const others = [fakeMember(4, "d"), fakeMember(5, "e")];
+  const spare = pageState(primaryView({ members: [fakeMember(1, "a"), fakeMember(2, "b"), away, ...others] }), true);
+  assert.deepEqual(pill(spare), { text: "needs attention", tone: "warn" });
   assert.match(headline(state), /1 of 2 standbys are streaming\. c is in maintenance\.$/);
   assert.deepEqual(
     state.members.map(({ electable }) => electable),
