@@ -75,7 +75,6 @@ export async function fuzzConnection(random: Random): Promise<FuzzOutcome> {
   let ends = 0;
   const events = {
     placeOf: () => null,
-    legacySecretsOf: () => [],
     onMember: () => undefined,
     onStream: () => undefined,
     onEnd: () => (ends += 1),

@@ -13,11 +13,6 @@ export interface TlsFiles {
 export interface PeerCredentials {
   /** This node authenticates with the first secret and accepts all of them. If empty, peers are not authenticated. */
   readonly secrets: readonly Uint8Array[];
-  /**
-   * Comment lines of the secret file, which release 0.1.0 uses as secrets. To allow a rolling upgrade, they are accepted
-   * only while an outgoing link, authenticated by a real secret, shows that a member still runs that release.
-   */
-  readonly legacySecrets?: readonly Uint8Array[];
   readonly tls: TlsFiles | null;
   /**
    * If present, a peer's certificate must have one of these keys (`keyDigest`). Whoever has the secret and the CA's key can

@@ -52,8 +52,6 @@ const challengeSchema = v.object({
   ...identityEntries,
   nonce,
   secretRequired: v.boolean(),
-  /** Absent in release 0.1.0. See `PeerCredentials.legacySecrets`. */
-  skipsComments: v.exactOptional(v.boolean()),
 });
 const proofSchema = v.object({ t: v.literal("proof"), proof: text });
 const outcomeSchema = v.variant("t", [
@@ -214,8 +212,6 @@ export class Dialer {
   peer: PeerIdentity | null = null;
   /** The peer's newest protocol version, or 0 if not yet known. */
   peerVersion = 0;
-  /** True if the peer uses comment lines of its secret file as secrets. */
-  peerUsesLegacySecrets = false;
   readonly #options: DialerOptions;
   readonly #nonce = newNonce();
   readonly #protocol: ProtocolRange;
@@ -275,7 +271,6 @@ export class Dialer {
       protocols: [announcementOf(this.#protocol), announced],
     };
     this.peer = acceptor;
-    this.peerUsesLegacySecrets = challenge.skipsComments !== true;
     this.peerVersion = range.newest;
     this.#transcript = transcript;
     return { t: "proof", proof: makeProof(secret, "dialer", transcript) };
@@ -309,8 +304,6 @@ export interface AcceptorOptions {
   readonly secrets: readonly Uint8Array[];
   /** Also admits a dialer that has no secret. */
   readonly isSecretOptional?: boolean;
-  /** Returns the additional secrets that are accepted from this member. */
-  readonly legacySecretsOf?: (id: number) => readonly Uint8Array[];
   /** @throws PeerRefusal */
   readonly check: (peer: PeerIdentity, to: number) => void;
   readonly protocol?: ProtocolRange;
@@ -362,6 +355,7 @@ export class Acceptor {
       ...acceptor,
       nonce: this.#nonce,
       secretRequired,
+      // Without this field, a dialer of 0.9.0 would accept the comments in its secret file as secrets from this node.
       skipsComments: true,
     };
     const mismatch = protocolMismatch(this.#protocol, range);
@@ -389,8 +383,7 @@ export class Acceptor {
     const hello = parse(helloSchema, frame, "a hello");
     const dialer = identityOf(hello);
     const { to, nonce, knock } = hello;
-    const accepted = [...secrets, ...(this.#options.legacySecretsOf?.(dialer.id) ?? [])];
-    const known = accepted.find((secret) => sameProof(knock, makeKnock(secret, announced, { dialer, to, nonce })));
+    const known = secrets.find((secret) => sameProof(knock, makeKnock(secret, announced, { dialer, to, nonce })));
     if (known === undefined && !this.#options.isSecretOptional) throw ignorant(dialer);
     return known ?? null;
   }

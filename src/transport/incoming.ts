@@ -24,8 +24,6 @@ export interface IncomingEvents {
   readonly takeTurn?: TakeTurn;
   /** Returns the address that the member is connected from, or null. */
   placeOf(id: NodeId): string | null;
-  /** Returns the additional secrets that are currently accepted from this member. */
-  legacySecretsOf(id: NodeId): readonly Uint8Array[];
   /** @param version the peer's newest protocol version */
   onMember(link: IncomingLink, peer: PeerIdentity, version: number): void;
   /** The connection is for a stream, which takes it over. */
@@ -73,7 +71,6 @@ export class IncomingLink {
       self: options.self,
       secrets,
       isSecretOptional: optional?.what === "secret",
-      legacySecretsOf: (id) => events.legacySecretsOf(id),
       check: (peer, to) => this.#check(peer, to),
       ...(options.protocol === undefined ? {} : { protocol: options.protocol }),
     });
@@ -103,7 +100,7 @@ export class IncomingLink {
     const known = this.peer ?? this.#rpcClient;
     const isStillAccepted =
       known === null ||
-      (this.#hasAcceptedSecret(known.id) && hasAcceptedKey(this.#socket, this.#options.credentials()));
+      (this.#hasAcceptedSecret() && hasAcceptedKey(this.#socket, this.#options.credentials()));
     if (!isOtherTrust && isStillAccepted) return;
     this.#replace(this.peer === null ? null : reconnectFrame(this.#acceptor.peerVersion));
   }
@@ -113,9 +110,8 @@ export class IncomingLink {
     this.#connection.close(last);
   }
 
-  #hasAcceptedSecret(id: NodeId): boolean {
-    const { secrets, ...rest } = this.#options.credentials();
-    return isAccepted(this.#acceptor.secret, { secrets: [...secrets, ...this.#events.legacySecretsOf(id)], ...rest });
+  #hasAcceptedSecret(): boolean {
+    return isAccepted(this.#acceptor.secret, this.#options.credentials());
   }
 
   /** Sends on this connection, for a peer to which there is no outgoing link. */
@@ -138,7 +134,7 @@ export class IncomingLink {
     const refuse = (why: string, reason?: PeerRefusal["reason"]): never => {
       throw new PeerRefusal(`(${describePeer(peer)}) ${why}`, reason);
     };
-    if (!this.#hasAcceptedSecret(peer.id))
+    if (!this.#hasAcceptedSecret())
       refuse("uses a secret that was withdrawn during the handshake", "credentials");
     if (!hasAcceptedKey(this.#socket, this.#options.credentials())) refuse(foreignKey);
     if (peer.id === 0) {

@@ -123,11 +123,6 @@ export class OutgoingLink {
     return this.#current?.roundTrip.estimateMs ?? null;
   }
 
-  /** True while the link is up and the peer uses comment lines as secrets. */
-  get peerUsesLegacySecrets(): boolean {
-    return this.#current?.dialer.peerUsesLegacySecrets === true;
-  }
-
   get isAwaitingAnswer(): boolean {
     return (this.#current?.unansweredBeats ?? 0) > 0;
   }

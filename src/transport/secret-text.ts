@@ -1,5 +1,5 @@
 /** Parses files that hold a cluster secret or an HTTP token. Error messages and warnings never quote their contents. */
-import { legacyHookDecode as decode } from "@exodus/bytes/encoding-lite.js";
+import { legacyHookDecode } from "@exodus/bytes/encoding-lite.js";
 
 const minSecretBytes = 16;
 /** A rotation needs two secrets. Many more suggest that the setting names the wrong file. */
@@ -25,8 +25,6 @@ export class SecretTextError extends Error {
 export interface ClusterSecrets {
   /** At least one. The node authenticates with the first and accepts all of them. */
   readonly secrets: readonly Buffer[];
-  /** See `PeerCredentials.legacySecrets`. */
-  readonly legacySecrets: readonly Buffer[];
   readonly warnings: readonly string[];
 }
 
@@ -45,19 +43,14 @@ export function parseSecretFile(content: Buffer, file: string): ClusterSecrets {
       "Remove the secrets that no node uses any more.",
     );
   }
-  // Release 0.1.0 reads every file as UTF-8 and uses every nonblank line.
-  const legacy = nonblankLines(content.toString()).map(({ text }) => Buffer.from(text));
-  if (legacy.length === 1 && (content.includes(0) || decode(content).trim() !== String(legacy[0]))) {
+  const raw = nonblankLines(content.toString()).map(({ text }) => Buffer.from(text));
+  if (raw.length === 1 && (content.includes(0) || decode(content).trim() !== String(raw[0]))) {
     // Decoding this file would change the secret of a working cluster.
     const warning = `${file} is a single line that is not UTF-8 text, and is used without conversion; every node needs an identical copy`;
-    return { secrets: legacy, legacySecrets: [], warnings: [warning] };
+    return { secrets: raw, warnings: [warning] };
   }
-  const secrets = lines.map((line) => Buffer.from(secretOf(line)));
   return {
-    secrets,
-    legacySecrets: legacy.filter(
-      (line) => line.length >= minSecretBytes && !secrets.some((secret) => secret.equals(line)),
-    ),
+    secrets: lines.map((line) => Buffer.from(secretOf(line))),
     warnings: lines.flatMap((line) => ambiguity(line, lines.length, file)),
   };
 }
@@ -103,6 +96,11 @@ export function significantLines(content: Buffer): Line[] {
 export function secretsStillIn(content: Buffer, secrets: readonly Uint8Array[]): Uint8Array[] {
   const lines = significantLines(content).map((line) => Buffer.from(secretOf(line)));
   return secrets.filter((secret) => lines.some((line) => line.equals(secret)));
+}
+
+/** Honours a byte order mark. A file of odd length is not UTF-16, but may be a binary secret that begins like one. */
+function decode(content: Buffer): string {
+  return content.length % 2 === 0 ? legacyHookDecode(content) : content.toString();
 }
 
 /** `trim` also removes carriage returns and byte order marks. */

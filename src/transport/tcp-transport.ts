@@ -231,7 +231,6 @@ class TcpTransport implements Transport {
     const link = new IncomingLink(socket, admission, this.#options, this.#tuning, this.#problems, {
       takeTurn: turns.of("peer input", socket.remoteAddress),
       placeOf: (id) => this.#incoming.get(id)?.remote ?? null,
-      legacySecretsOf: (id) => this.#legacySecretsOf(id),
       onMember: (member, peer, version) => this.#onMember(member, peer, version),
       onStream: (id, role, stream) => {
         this.#strangers.delete(link);
@@ -241,12 +240,6 @@ class TcpTransport implements Transport {
       onEnd: (ended) => this.#onIncomingEnd(ended),
     });
     this.#strangers.add(link);
-  }
-
-  /** Agents forward commands as RPC clients (id 0). While any member accepts these secrets from RPC clients, this node does too. */
-  #legacySecretsOf(id: NodeId): readonly Uint8Array[] {
-    const links = id === 0 ? [...this.#outgoing.values()] : [this.#outgoing.get(id)];
-    return links.some((link) => link?.peerUsesLegacySecrets) ? (this.#credentials.legacySecrets ?? []) : [];
   }
 
   #onMember(link: IncomingLink, peer: PeerIdentity, version: number): void {

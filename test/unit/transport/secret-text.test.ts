@@ -50,6 +50,14 @@ test("a binary file that contains a line end holds two secrets", () => {
   assert.deepEqual(secrets(Buffer.from(halves.join("0a"), "hex")), expected);
 });
 
+test("a binary file of odd length keeps its secrets although it begins like UTF-16", () => {
+  for (const mark of ["feff", "fffe"]) {
+    const halves = [`${mark}9f01e1ff7b0d41fe8012aa90bb17c4`, "9f01e1c328ff7b41fe8012aa90bb17c441"];
+    const expected = halves.map((hex) => Buffer.from(hex, "hex").toString());
+    assert.deepEqual(secrets(Buffer.from(halves.join("0a"), "hex")), expected);
+  }
+});
+
 test("errors count comments and blank lines in the line number", () => {
   assert.throws(() => parse("# Ansible managed\n\nshort\n"), /line 3 of FILE is shorter/);
   assert.throws(() => parseTokenFile(Buffer.from(`${key}\n\n${key}`), "FILE"), /lines 1 and 3/);
@@ -65,7 +73,6 @@ test("single secrets that release 0.1.0 accepted keep their value", () => {
 test('a secret that begins with "#" can follow a comment and can be rotated', () => {
   const commented = parse(`# Ansible managed\n#${key}\n`);
   assert.deepEqual(commented.secrets.map(String), [`#${key}`]);
-  assert.deepEqual(commented.legacySecrets.map(String), ["# Ansible managed"]);
   assert.match(commented.warnings.join(), /line 2 .* "literal:"/);
   assert.deepEqual(secrets(`literal:#${key}\n${key}\n`), [`#${key}`, key]);
 });
