@@ -99,8 +99,7 @@ export class IncomingLink {
     // The end of a handshake checks its secret again.
     const known = this.peer ?? this.#rpcClient;
     const isStillAccepted =
-      known === null ||
-      (this.#hasAcceptedSecret() && hasAcceptedKey(this.#socket, this.#options.credentials()));
+      known === null || (this.#hasAcceptedSecret() && hasAcceptedKey(this.#socket, this.#options.credentials()));
     if (!isOtherTrust && isStillAccepted) return;
     this.#replace(this.peer === null ? null : reconnectFrame(this.#acceptor.peerVersion));
   }
@@ -134,8 +133,7 @@ export class IncomingLink {
     const refuse = (why: string, reason?: PeerRefusal["reason"]): never => {
       throw new PeerRefusal(`(${describePeer(peer)}) ${why}`, reason);
     };
-    if (!this.#hasAcceptedSecret())
-      refuse("uses a secret that was withdrawn during the handshake", "credentials");
+    if (!this.#hasAcceptedSecret()) refuse("uses a secret that was withdrawn during the handshake", "credentials");
     if (!hasAcceptedKey(this.#socket, this.#options.credentials())) refuse(foreignKey);
     if (peer.id === 0) {
       if (peer.clusterId !== "" && peer.clusterId !== self.clusterId) {

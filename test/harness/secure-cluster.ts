@@ -29,7 +29,6 @@ const adapted = [
   "clients/proxy-sessions",
   "clients/routing",
   "upgrade/from-0.9.0",
-  "upgrade/mixed-protocols",
   "upgrade/replaced-files",
 ];
 

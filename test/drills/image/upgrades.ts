@@ -1,12 +1,10 @@
 // Replacing the image: with one of a newer release, and with one of another major version.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { writeFileSync } from "node:fs";
 import { it } from "node:test";
 import {
   createMarks,
   environment,
-  joinSecret,
   psql,
   sql,
   waitForHealthy,
@@ -22,29 +20,25 @@ import { buildRelease } from "../../integration/upgrade/installation.js";
 const names = ["a", "b", "c"];
 
 /** Puts a release's programs and entry point in place of the present ones. */
-async function releasedImage(project: Project, commit: string, more = ""): Promise<string> {
+async function releasedImage(project: Project, commit: string): Promise<string> {
   const entrypoint = execFileSync("git", ["show", `${commit}:packaging/container/entrypoint.sh`]);
   const scripts = writeFiles(project, "released", { "pg_replica-entrypoint*": entrypoint });
   const replace = "rm -r /usr/share/postgresql/*/pg_replica/* && cp -r /out/usr / && cp /scripts/* /usr/local/bin";
   const image = `localhost/pg_replica:${commit}`;
   const mounts = { "/out": await buildRelease(commit), "/scripts": scripts };
-  await extendImage(project.engine, image, `RUN ${replace}\n${more}`, mounts);
+  await extendImage(project.engine, image, `RUN ${replace}`, mounts);
   return image;
 }
 
-async function replaceInTurn(
-  nodes: readonly Container[],
-  release: string,
-  start = (node: Container) => node.start(),
-): Promise<void> {
+async function replaceInTurn(nodes: readonly Container[], release: string): Promise<void> {
   const isOld = psql(`SELECT DISTINCT version = '${release}' FROM pg_replica.members()`);
-  for (const node of nodes) await start(node);
+  for (const node of nodes) await node.start();
   await sql(await waitForHealthy(nodes), createMarks);
   await nodes[0]?.waitForOutput(isOld, /^t$/);
   for (const [at, node] of nodes.toReversed().entries()) {
     assert.equal(await node.stop(), 0);
     node.options.image = imageName;
-    await start(node);
+    await node.start();
     await waitForHealthy(nodes);
     await writeMark(nodes, at + 1);
     assert.doesNotMatch(node.log(), /^warning|cloning/m);
@@ -53,52 +47,14 @@ async function replaceInTurn(
 }
 
 export function testUpgrades(engine: () => Engine): void {
-  it("the image of release 0.4.0 is replaced on one node at a time, with the same variables", async (t) => {
+  it("the image of release 0.9.0 is replaced on one node at a time, with the same variables", async (t) => {
     const project = new Project(engine());
     t.after(() => project.destroy());
-    const image = await releasedImage(project, "f829121d");
+    const image = await releasedImage(project, "e233c303");
     await replaceInTurn(
       names.map((name) => project.add(name, { image, environment })),
-      "0.4.0",
+      "0.9.0",
     );
-  });
-
-  it("the image of release 0.3.0 is replaced on one node at a time, with the same variables", async (t) => {
-    const project = new Project(engine());
-    t.after(() => project.destroy());
-    const image = await releasedImage(project, "9c646805", "USER postgres\nENV PGDATA=/var/lib/postgresql/data");
-    const texts = {
-      hosts: "",
-      secret: `${joinSecret}\n`,
-      password: "password\n",
-      passfile: "*:*:*:postgres:password\n",
-    };
-    const files = writeFiles(project, "files", texts, 0o600);
-    const nodes = names.map((name) =>
-      project.add(name, {
-        image,
-        command: [],
-        mounts: { "/files": files, "/etc/hosts": `${files}/hosts` },
-        environment: {
-          PG_REPLICA_PEERS: "a=a:7400,b=b:7400,c=c:7400",
-          PG_REPLICA_SECRET_FILE: "/files/secret",
-          PG_REPLICA_PASSFILE: "/files/passfile",
-          PG_REPLICA_PWFILE: "/files/password",
-          PGPASSFILE: "/files/passfile",
-          ...(name !== "a" && { PG_REPLICA_JOIN: "a:7400" }),
-          // The last node keeps that release's default, the volume itself.
-          ...(name !== "c" && { PGDATA: "/var/lib/postgresql/data/node" }),
-        },
-      }),
-    );
-    execFileSync("chown", ["-R", "999", files, ...nodes.map(({ volume }) => volume)]);
-    // Such nodes need reverse lookups, which fail with Podman 4.3. The running containers have this file mounted.
-    await replaceInTurn(nodes, "0.3.0", (node) => {
-      node.address = ++project.lastAddress;
-      const lines = nodes.map(({ name, address }) => (address === 0 ? "" : `${project.subnet}.${address} ${name}\n`));
-      writeFileSync(`${files}/hosts`, `127.0.0.1 localhost\n${lines.join("")}`, { flag: "r+" });
-      return node.start(node.address);
-    });
   });
 
   it("an image with UPGRADE_FROM runs the old major version, and upgrades it for the plain image", async (t) => {

@@ -22,7 +22,7 @@ import {
 import { type Image, Machine, pollMs, timeoutMs } from "./machine.js";
 import { mainPid, sql, waitForOutput, whenAllowed } from "./node.js";
 
-const previousRelease = "844287ba418d15546d7485dba0b798a758ad0b05";
+const previousRelease = "e233c303f3d90865a2e8413287847325b6494f89";
 const ordering = /^After=.*/m.exec(readFileSync("docs/setup/clients.md", "utf8"))?.[0] ?? assert.fail("no After= line");
 const controller = "pg_replica-pgbouncer-6432-follow";
 

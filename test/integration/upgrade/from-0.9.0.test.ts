@@ -11,9 +11,10 @@ import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { type ControllerSettings, readControllerSettings } from "../../../src/features/proxy/cli/directory/files.js";
 import { TestPooler } from "../../clients/pooler.js";
+import { waitFor } from "../../harness/wait.js";
 import { standing } from "../../support/checks.js";
 import { collect, pgReplica } from "../../support/commands.js";
-import { expectAddresses } from "./addresses.js";
+import { deadlineMs } from "../../support/slots.js";
 import { buildRelease, currentBuild, Installation } from "./installation.js";
 import { lastUpgradedHost, testUpgradeFrom } from "./release-upgrade.js";
 
@@ -33,7 +34,6 @@ after(() => Promise.all(proxies.map(({ proxy }) => proxy.stop())));
 const { scenario } = testUpgradeFrom({
   version: "0.9.0",
   commit,
-  protocol: 5,
   prepare: async (cluster) => {
     for (const name of ["early", "late"]) proxies.push(await startOldProxy(cluster, name));
     await upgrade(proxies[0]!);
@@ -60,6 +60,17 @@ async function upgrade({ installation, proxy }: OldProxy): Promise<void> {
   await installation.install(currentBuild);
   await proxy.kill("controller");
   await proxy.ensureRunning();
+}
+
+/** Waits until the primary and pooled addresses lead to the primary, and the read address to a standby. */
+async function expectAddresses(proxies: TestPooler): Promise<void> {
+  const { cluster } = proxies;
+  const { port } = cluster.node((await standing(cluster)).primary);
+  const ports = { primary: proxies.through(proxies.primaryPort), pooled: proxies.config };
+  for (const [name, config] of Object.entries(ports))
+    await waitFor(`the ${name} address`, async () => (await proxies.serverPort(config)) === port, deadlineMs);
+  const readsStandby = async () => (await proxies.serverPort(proxies.through(proxies.readPort))) !== port;
+  await waitFor("the read address", readsStandby, deadlineMs);
 }
 
 async function expectAllAddresses(): Promise<void> {

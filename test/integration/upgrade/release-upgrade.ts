@@ -6,10 +6,8 @@ import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster, DemoHost } from "../../../src/cli/demo/demo-cluster.js";
-import { rpcRequest } from "../../../src/transport/index.js";
 import { own, temporaryDirectory } from "../../harness/installation.js";
 import { type Scenarios, useCluster } from "../../harness/scenario.js";
-import { needsPlainCluster } from "../../harness/secure-cluster.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -21,17 +19,10 @@ import { buildRelease, currentBuild, Installation } from "./installation.js";
 export interface Release {
   readonly version: string;
   readonly commit: string;
-  /** The newest version of the peer protocol that it speaks. */
-  readonly protocol: number;
-  readonly settings?: Readonly<Record<string, string>>;
   /** Runs on the old release, before the first node is upgraded. */
   readonly prepare?: (cluster: DemoCluster) => Promise<void>;
   /** Runs after each failover. */
   readonly afterFailover?: () => Promise<void>;
-  /** Runs after the failovers, when only the standby "a" still has the old release. */
-  readonly prepareLastNode?: (cluster: DemoCluster) => Promise<void>;
-  /** Further options for the rolling restart that completes the upgrade. */
-  readonly restartOptions?: readonly string[];
 }
 
 const current: { version: string } = JSON.parse(
@@ -43,8 +34,6 @@ const deadlineMs = 60_000;
 const directory = temporaryDirectory();
 const installation = (name: string) => new Installation(join(directory, name));
 const secretFile = join(directory, "secret");
-/** Release 0.1.0 authenticates with this line. */
-const comment = "# Ansible managed";
 const secret = randomBytes(32).toString("hex");
 
 /** One load spans all tests, so the last one verifies every row acknowledged during the upgrade. */
@@ -59,12 +48,12 @@ export function testUpgradeFrom(previous: Release): Scenarios {
   const scenarios = useCluster(
     {
       failoverTimeoutMs: 3000,
-      settings: { "pg_replica.synchronous": "quorum", ...previous.settings },
+      settings: { "pg_replica.synchronous": "quorum" },
       host: (name) => ({ address: "127.0.0.1", bindir: installation(name).bindir }),
       moreArguments: () => ["--secret-file", secretFile],
     },
     async () => {
-      await writeFile(secretFile, `${comment}\n${secret}\n`, { mode: 0o600 });
+      await writeFile(secretFile, `# Ansible managed\n${secret}\n`, { mode: 0o600 });
       own(secretFile);
       const release = await buildRelease(previous.commit);
       for (const name of ["a", "b", "c"]) {
@@ -107,30 +96,12 @@ export function testUpgradeFrom(previous: Release): Scenarios {
   });
 
   scenario("a rolling restart begun on an old agent completes the upgrade", async (cluster) => {
-    await previous.prepareLastNode?.(cluster);
     await installation("a").install(currentBuild);
-    const options = previous.restartOptions ?? [];
-    const { code, err } = await pgReplica(cluster, "a", "restart", "--rolling", "--yes", ...options);
+    const { code, err } = await pgReplica(cluster, "a", "restart", "--rolling", "--yes");
     assert.equal(code, 0, err);
-    // The cluster records an operation only if every member speaks version 3.
-    assert.equal(/stops if the command is interrupted/.test(err), previous.protocol < 3, err);
+    assert.doesNotMatch(err, /stops if the command is interrupted/);
     await waitForUpgraded(cluster, previous, names(cluster));
   });
-
-  // A cluster with TLS would refuse these requests before it looks at the secret.
-  if (needsPlainCluster(process.argv[1] ?? "")) {
-    scenario("the comment in the secret file is no longer a credential", async (cluster) => {
-      for (const { address: host, raftPort: port } of cluster.nodes) {
-        const request = (text: string) =>
-          rpcRequest(
-            { host, port, secret: Buffer.from(text), tls: null, timeoutMs: deadlineMs },
-            { kind: "clusterInfo" },
-          );
-        await assert.rejects(request(comment), { code: "TRANSPORT_DENIED" });
-        assert.equal((await request(secret)).ok, true);
-      }
-    });
-  }
 
   scenario("the extension is updated, and no acknowledged row is lost", async (cluster) => {
     const { primary } = await standing(cluster);
