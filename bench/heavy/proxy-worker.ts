@@ -23,7 +23,6 @@ function firstReport(index: number): PoolerReport {
     state: "serving",
     usesLookup: true,
     canCheck: true,
-    needsNode: true,
     addresses: { host: "127.0.0.1", isLocal: true, ...ports, poolMode: "transaction", pgbouncerVersion: "1.24.1" },
     access: { sources, admit: [], isLocal: true, hasHaproxy: true, filtersPool: true },
   };

@@ -7,13 +7,11 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { Socket } from "node:net";
 import { after } from "node:test";
 import pg from "pg";
-import { findAgent } from "../../../src/cli/client/agent-client.js";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import type { Diagnosis } from "../../../src/control/diagnosis/diagnosis.js";
-import { poolerPaths, userList } from "../../../src/features/proxy/cli/directory/files.js";
-import { poolerKeyDigest } from "../../../src/features/proxy/http/routes.js";
+import { poolerPaths } from "../../../src/features/proxy/cli/directory/files.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { account } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
@@ -384,38 +382,35 @@ scenario("admitting only the application's role gives a working pooler, in eithe
   writeFileSync(hba, `${readFileSync(hba, "utf8")}host all app 127.0.0.1/32 scram-sha-256\n`);
   const directory = `${pooler.directory}-other`;
   const other = await pgReplica(cluster, "a", "pgbouncer", "--directory", directory, "--user", "app");
-  assert.match(other.err, /uses copies of the passwords/);
-  assert.match(readFileSync(poolerPaths(directory).users, "utf8"), /^"app" "SCRAM/);
+  assert.match(other.err, /pg_replica config allow 127\.0\.0\.1 --user pgreplica_pooler_/);
   writeFileSync(hba, `${readFileSync(hba, "utf8")}host all all samenet scram-sha-256\n`);
   await sql("SELECT pg_reload_conf()");
 });
 
-scenario("a pooler with the files of 0.3.0 keeps working, is reported, and can be upgraded", async (cluster) => {
+scenario("a directory with copies of the passwords works, is reported, and gets a lookup role", async (cluster) => {
   await pooler.stop();
   const paths = poolerPaths(pooler.directory);
-  const agent = await findAgent({ socket: cluster.node("a").socketPath });
-  const digest = poolerKeyDigest(JSON.parse(read("controller")).key);
-  const secrets = await agent.call("configurePooler", { digest, users: [cluster.user, "app"] });
-  writeFileSync(paths.users, userList(secrets as Parameters<typeof userList>[0]));
-  const template = readFileSync("test/clients/pgbouncer-0.3.0.ini", "utf8");
-  writeFileSync(paths.config, template.replaceAll("DIRECTORY", pooler.directory).replace("PORT", `${pooler.port}`));
+  const { user } = lookupLogin();
+  const copies = await ask<{ line: string }>(
+    cluster,
+    "a",
+    `SELECT format(E'"%s" "%s"\\n', rolname, rolpassword) AS line FROM pg_authid WHERE rolname IN ('app', '${cluster.user}')`,
+  );
+  writeFileSync(paths.users, copies.map(({ line }) => line).join(""));
+  writeFileSync(paths.config, read("config").replace(/^auth_(user|query) = .*\n/gm, ""));
   await pooler.ensureRunning();
+  assert(await getsIn(pooler.config, "app", "one"));
   const doctor = async () => (await pgReplica(cluster, "a", "doctor")).out;
   // The agent knows the previous controller under the same name until the new one polls.
   await waitFor("doctor to report the pooler", async () => /uses copies of the passwords/.test(await doctor()), 30_000);
-  assert.match(pooler.log, /uses copies of the passwords/);
 
-  // A reload must not lock out the clients of a running pooler, and neither must pg_hba.conf those of a stopped one.
-  await sql("ALTER ROLE app PASSWORD 'two'");
-  assert.match((await generate("app")).err, /Stop the pooler/);
-  process.kill(pooler.pid("pgbouncer"), "SIGHUP");
-  await waitFor("the reload", () => getsIn(pooler.config, "app", "two"), 30_000);
+  // The copies must stay while pg_hba.conf keeps the lookup role out.
   await pooler.stop();
   const hba = `${cluster.node("a").pgdata}/pg_hba.conf`;
   const rules = readFileSync(hba, "utf8");
-  writeFileSync(hba, `host all pgreplica_pooler_${digest.slice(0, 12)} all reject\n${rules}`);
+  writeFileSync(hba, `host all ${user} all reject\n${rules}`);
   await sql("SELECT pg_reload_conf()");
-  assert.match((await generate("app")).err, /pg_replica config allow 127\.0\.0\.1 --user pgreplica_pooler_/);
+  await assert.rejects(generate("app"), /pg_replica config allow 127\.0\.0\.1 --user pgreplica_pooler_/);
   assert.doesNotMatch(read("config"), /auth_query/);
   writeFileSync(hba, rules);
   await sql("SELECT pg_reload_conf()");

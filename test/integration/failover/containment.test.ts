@@ -68,7 +68,7 @@ underLoad(
     expectOnePromotion(before, after);
     const http = `http://127.0.0.1:${cluster.node(after.primary).httpPort}`;
     assert.equal((await fetch(`${http}/primary`)).status, 200);
-    const body = JSON.stringify({ name: "app", revision: "", state: "serving" });
+    const body = JSON.stringify({ name: "app", revision: "", state: "serving", canWait: false });
     const headers = { authorization: "Bearer key", "content-type": "application/json" };
     const route = (await (await fetch(`${http}/pooler`, { method: "POST", headers, body })).json()) as Route;
     assert.deepEqual([route.status, route.primary?.name], ["open", after.primary]);

@@ -9,7 +9,6 @@ import {
   poolerPaths,
   primaryIni,
   readControllerSettings,
-  userList,
   versionIni,
 } from "../../../src/features/proxy/cli/directory/files.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
@@ -89,8 +88,6 @@ test("names and addresses cannot add settings to PgBouncer's files", () => {
   assert.throws(() => pgbouncerIni({ ...layout, bind: "*\nauth_type = any" }, "r"), /cannot use listen address/);
   assert.throws(() => pgbouncerIni({ ...layout, directory: "/a %i" }, "r"), /cannot use directory/);
   assert.throws(() => primaryIni({ host: "a user=postgres", port: 1 }), /cannot use host/);
-  assert.throws(() => userList([{ name: "a\nb", secret: "s" }]), /cannot use role name/);
-  assert.equal(userList([{ name: 'a" "b', secret: "s" }]), '"a"" ""b" "s"\n');
 });
 
 test("missing or damaged controller settings are rejected", async (t) => {

@@ -12,7 +12,7 @@ import { readPendingChanges } from "../../../src/features/proxy/cli/directory/pe
 import { checkCertificates } from "../../../src/features/proxy/cli/directory/renewals.js";
 import { type ProxySettings, readProxySettings } from "../../../src/features/proxy/cli/directory/settings.js";
 import { verificationOf } from "../../../src/features/proxy/cli/directory/trust-files.js";
-import { lookupCredentials, namesOfKey } from "../../../src/features/proxy/cli/setup/credentials.js";
+import { namesOfKey } from "../../../src/features/proxy/cli/setup/credentials.js";
 import { readInputs, writeDirectory } from "../../../src/features/proxy/cli/setup/generate.js";
 import type { ServerAddress } from "../../../src/features/proxy/state/route.js";
 import type { ClusterTrust } from "../../../src/features/proxy/state/trust.js";
@@ -60,7 +60,8 @@ for (const which of [pooler, proxy]) {
     });
     const ini = files.readIni(directory);
     assert.deepEqual([files.iniSetting(ini, "listen_port"), files.iniSetting(ini, "pool_mode")], [`${port}`, poolMode]);
-    assert.equal(files.copiesSecrets(ini), !isSince("0.4.0"));
+    assert.equal(files.iniSetting(ini, "auth_user") ?? null, given.lookupRole);
+    assert.equal(textOf(files.poolerPaths(directory).users), `"${given.lookupRole ?? "app"}" "${password}"\n`);
     assert.equal(files.lookupPassword(directory, namesOfKey(key).role), isSince("0.4.0") ? password : null);
   });
 
@@ -94,10 +95,14 @@ for (const which of [pooler, proxy]) {
         [inputs.layout.verifiesServers, inputs.layout.clientRules],
         [name === "pooler", name === "proxy"],
       );
-      writeDirectory(inputs, lookupCredentials({ key: given.key, password: given.password }), {
-        primary: null,
-        agents: given.agents,
-      });
+      writeDirectory(
+        inputs,
+        { key: given.key, password: given.password },
+        {
+          primary: null,
+          agents: given.agents,
+        },
+      );
       assert.deepEqual(kept(), before);
     },
   );

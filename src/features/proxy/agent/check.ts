@@ -135,8 +135,8 @@ export class PoolerCheck {
 /** Containers with one key are alike. */
 function sampleOf(connected: readonly RosterEntry[]): RosterEntry[] {
   const counts = new Map<unknown, number>();
-  return connected.filter(({ report: { canCheck, isReplaceable, digest } }) => {
-    if (!canCheck || !isReplaceable) return canCheck;
+  return connected.filter(({ report: { isReplaceable, digest } }) => {
+    if (!isReplaceable) return true;
     const count = (counts.get(digest) ?? 0) + 1;
     counts.set(digest, count);
     return count <= checkedReplicas;

@@ -7,18 +7,15 @@ import { accepted, type CommandContext, requireCaughtUp } from "../../../agent/r
 import { checkedByHandler, flag, noArgs, outline } from "../../../agent/requests/schemas.js";
 import { abbreviate } from "../../../control/config/diff.js";
 import { describeError } from "../../../control/errors.js";
-import { nodeConfig } from "../../../control/state/config.js";
 import { currentHolder, memberById } from "../../../control/state/queries.js";
 import type { LocalServer } from "../../../postgres/types.js";
 import type { PoolerRoles } from "../adapters/roles.js";
 import { poolerKeyId, poolerRoleName } from "../state/keys.js";
 import type { Route } from "../state/route.js";
-import { lookupRule, ordinaryRoles, type PoolerLookup, poolerMethods } from "../state/rules.js";
+import { ordinaryRoles, type PoolerLookup } from "../state/rules.js";
 import type { ClusterTrust } from "../state/trust.js";
 import { type PoolerPoll, pollSchema } from "./report.js";
 import type { TrustOffer } from "./trust-offer.js";
-
-export type RoleSecret = { readonly name: string; readonly secret: string };
 
 export interface Admission {
   /** The databases that the pooler's users may connect to. */
@@ -27,9 +24,7 @@ export interface Admission {
   readonly superusers: readonly string[];
   /** True if the cluster configuration has rules of its own. Any change of it generates those for the lookup role. */
   readonly hasManagedRules: boolean;
-  /** True if the primary's pg_hba.conf names one of the users in a rule for which none is generated. */
-  readonly hasOtherRules: boolean;
-  /** Absent unless the pooler can poll all members with it. */
+  /** Absent if the members do not use TLS. */
   readonly trust?: ClusterTrust | undefined;
 }
 
@@ -37,12 +32,9 @@ export interface NodeWithServer {
   readonly server: Pick<LocalServer, "inspect"> & { readonly poolerRoles?: PoolerRoles };
 }
 
-const keyArgs = v.object({
+const admitArgs = v.object({
   digest: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
   users: v.array(v.pipe(v.unknown(), v.transform(String))),
-});
-const admitArgs = v.object({
-  ...keyArgs.entries,
   verifier: v.pipe(v.string(), v.regex(/^SCRAM-SHA-256\$[\w+/=:$]+$/)),
   isNew: flag,
   isForwarded: flag,
@@ -64,7 +56,7 @@ export const pooler = command({
     node.poolers.poll(args),
 });
 
-/** The receiver checks every member, and then passes the command on to the primary. */
+/** The receiver passes the command on to the primary. */
 export const admitPooler = command({
   args: admitArgs,
   invalidArgument,
@@ -73,21 +65,6 @@ export const admitPooler = command({
   runsOn: "receiver",
   protocol: 3,
   run: admit,
-});
-
-/** For a pooler that cannot use a lookup role yet: registers the key, and returns the SCRAM secrets of `users`. */
-export const configurePooler = command({
-  args: keyArgs,
-  invalidArgument,
-  result: v.array(v.object({ name: v.string(), secret: v.string() })),
-  permission: "admin",
-  runsOn: "receiver",
-  protocol: 2,
-  async run(context, { digest, users }, { server }: NodeWithServer) {
-    const roles = await readRoles(server, users);
-    await register(context, digest);
-    return roles.map(({ name, secret }) => ({ name, secret }));
-  },
 });
 
 export const revokePooler = command({
@@ -118,13 +95,14 @@ function describeKeys(byKey: Readonly<Record<string, readonly string[]>>): strin
   );
 }
 
+/** An agent of 0.9.0 asks every member this before it admits a proxy. */
 export const hasPoolerLookup = command({
   args: noArgs,
   result: v.boolean(),
   permission: "read",
   runsOn: "receiver",
   protocol: 3,
-  run: answersAuthQuery,
+  run: async () => true,
 });
 
 export const poolerLookups = command({
@@ -150,8 +128,6 @@ async function admit(
   requireCaughtUp(context);
   const state = context.state();
   if (isNew !== true && !state.poolerKeys?.includes(digest)) throw revokedKey(digest);
-  if (isForwarded !== true) await requireLookupEverywhere(context);
-  if (users.includes(ordinaryRoles)) requireOrdinaryRolesEverywhere(context);
   const holder = memberById(state, currentHolder(state) ?? 0);
   if (holder !== undefined && holder.id !== context.selfId && isForwarded !== true) {
     return (await context.askMember(holder, "admitPooler", { ...args, users, isForwarded: true })) as Admission;
@@ -163,23 +139,16 @@ async function admit(
     server,
     users.filter((user) => user !== ordinaryRoles),
   );
-  await register(context, digest);
+  if (!context.state().poolerKeys?.includes(digest))
+    accepted(context, await context.submit({ type: "poolerKey", digest, valid: true }));
   const name = poolerRoleName(digest);
   const databases = await server.poolerRoles.admit({ name, clusterId: state.clusterId, verifier, users });
-  const lookup = (await readLookups(context)).find(({ role }) => role === name) ?? { role: name, entries: users };
   const document = context.state().config?.document ?? {};
-  const managed = nodeConfig(document, holder?.name ?? "").pg_hba.filter((rule) => lookupRule(rule, lookup) !== null);
-  const named = await server.inspect(
-    `SELECT 1 FROM pg_catalog.pg_hba_file_rules
-      WHERE type <> 'local' AND auth_method = ANY ($2::text[]) AND user_name && $1::text[]`,
-    [lookup.entries, poolerMethods],
-  );
   return {
     databases,
     hasManagedRules: [document.postgresql, ...Object.values(document.nodes ?? {})].some((part) => part?.pg_hba),
-    hasOtherRules: named.length > managed.length,
     superusers: roles.flatMap((role) => (role.isSuperuser ? role.name : [])),
-    ...(offer.trust && !offer.hasOldMembers && { trust: offer.trust }),
+    ...(offer.trust && { trust: offer.trust }),
   };
 }
 
@@ -202,35 +171,8 @@ async function readLookups({ inspect, state }: CommandContext): Promise<PoolerLo
   }));
 }
 
-/** True if the running server's library answers a pooler's auth_query. */
-async function answersAuthQuery({ inspect }: CommandContext): Promise<boolean> {
-  return (await inspect("SELECT 1 WHERE current_setting('pg_replica.pooler_lookup', true) IS NOT NULL")).length > 0;
-}
-
-/** Any data node may become the primary. One that is down cannot be checked, and does not hold up the command. */
-async function requireLookupEverywhere(context: CommandContext): Promise<void> {
-  for (const member of context.state().members) {
-    if (member.kind !== "data" || !context.isAlive(member.id)) continue;
-    const answer =
-      member.id === context.selfId ? answersAuthQuery(context) : context.askMember(member, "hasPoolerLookup", {});
-    if (await answer.catch((error) => !(error instanceof CommandError && error.code === "unknown-command"))) continue;
-    const message = `node "${member.name}" is still running a release before 0.4.0`;
-    throw new CommandError("old-member", message, 'Finish the upgrade with "pg_replica restart --rolling".');
-  }
-}
-
-/** An older library finds no secret for `ordinaryRoles`, so every login would fail after a failover to its node. */
-function requireOrdinaryRolesEverywhere(context: CommandContext): void {
-  const old = context
-    .view()
-    .members.find(({ role, version }) => role !== "witness" && /^0\.[0-5]\./.test(version ?? ""));
-  if (old === undefined) return;
-  const hint = 'Finish the upgrade with "pg_replica restart --rolling", or name the roles with --user.';
-  throw new CommandError("old-member", `node "${old.name}" is still running a release before 0.6.0`, hint);
-}
-
 async function readRoles(server: Pick<LocalServer, "inspect">, users: readonly string[]) {
-  const roles = await server.inspect<RoleSecret & { readonly isSuperuser: boolean }>(
+  const roles = await server.inspect<{ name: string; secret: string; isSuperuser: boolean }>(
     `SELECT a.rolname AS name, coalesce(a.rolpassword, '') AS secret, a.rolsuper AS "isSuperuser"
        FROM pg_catalog.pg_authid a WHERE a.rolcanlogin AND a.rolname::text = ANY ($1::text[]) ORDER BY 1`,
     [users],
@@ -244,11 +186,6 @@ async function readRoles(server: Pick<LocalServer, "inspect">, users: readonly s
     }
   }
   return roles;
-}
-
-async function register(context: CommandContext, digest: string): Promise<void> {
-  if (context.state().poolerKeys?.includes(digest)) return;
-  accepted(context, await context.submit({ type: "poolerKey", digest, valid: true }));
 }
 
 export function revokedKey(digest: string): CommandError {

@@ -1,6 +1,5 @@
 /** The part of the feature that every agent has loaded. */
 
-import { CommandError } from "../../../agent/errors.js";
 import { type AgentFeature, once } from "../../../agent/features.js";
 import type { ControlState } from "../../../control/state/control-state.js";
 import type { Member } from "../../../control/state/member.js";
@@ -21,7 +20,7 @@ declare module "../../../agent/environment.js" {
 
 export const poolerAgent: AgentFeature = {
   name: "poolers",
-  commands: ["pooler", "admitPooler", "configurePooler", "revokePooler", "hasPoolerLookup", "poolerLookups"],
+  commands: ["pooler", "admitPooler", "revokePooler", "hasPoolerLookup", "poolerLookups"],
   field: "poolerKeys",
   load: once(async () => (await import("./running.js")).code),
   // The role of a recently revoked key can come back with a dump.
@@ -49,6 +48,6 @@ async function readLookups(
   if (holder === undefined) return null;
   return ask(holder, "poolerLookups").then(
     (reply) => reply as PoolerLookup[],
-    (error) => (error instanceof CommandError && error.code === "unknown-command" ? [] : null),
+    () => null,
   );
 }

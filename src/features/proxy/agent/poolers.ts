@@ -9,13 +9,12 @@ import type { OptionalPart } from "../../../agent/runtime/containment.js";
 import { splitAddress } from "../../../control/diagnosis/view.js";
 import type { Member } from "../../../control/state/member.js";
 import { currentHolder, isElectable, isReleased, memberById } from "../../../control/state/queries.js";
-import { type Finding, skipped, warning } from "../../../control/values/findings.js";
+import { type Finding, warning } from "../../../control/values/findings.js";
 import { tokensEqual } from "../../../control/values/token.js";
 import { parseConninfo } from "../../../postgres/client/conninfo.js";
 import type { NodeId } from "../../../raft/types.js";
 import { Queue } from "../../../storage/queue.js";
 import { poolerKeyId } from "../state/keys.js";
-import { hasCopies } from "../state/older-releases.js";
 import { plannedPause } from "../state/pause.js";
 import {
   type CheckRequest,
@@ -30,7 +29,7 @@ import { PoolerCheck, type PoolerCheckOptions } from "./check.js";
 import { revokedKey } from "./commands.js";
 import type { OwnNode } from "./own-node.js";
 import type { PoolerPoll } from "./report.js";
-import { poolerId, Roster, type RosterEntry } from "./roster.js";
+import { poolerId, Roster, type RosterEntry, tooOld } from "./roster.js";
 import { PoolerSweep, type PoolerSweepOptions } from "./sweep.js";
 import { TrustOffer } from "./trust-offer.js";
 
@@ -98,16 +97,13 @@ export class Poolers {
     const self = memberById(state(), selfId);
     if (self === undefined || currentHolder(state()) !== selfId) return [];
     const connected = this.roster.connected();
-    const outdated = connected.flatMap(({ name, report: { usesLookup, canCheck } }) => {
-      if (!usesLookup) return hasCopies(name, canCheck);
-      return canCheck ? [] : cannotCheck(name);
-    });
+    const withCopies = connected.flatMap(({ name, report }) => (report.usesLookup ? [] : hasCopies(name)));
     const mayBeCutOff = !lease.live || this.#hasLostAddress(selfId);
     const missed = mayBeCutOff ? [] : this.roster.findings(splitAddress(self.address).host);
     const crowded = connected.length > mostPoolers ? [tooMany(this.byKey())] : [];
     const fencedEarly =
       connected.length > 0 && state().durability.inForce !== null ? checkWait(config().leaseWaitMs) : [];
-    const ofPoolers = mergeByCause([...outdated, ...this.#check.findings(connected), ...missed]);
+    const ofPoolers = mergeByCause([...withCopies, ...this.#check.findings(connected), ...missed]);
     return [...mostUrgent(ofPoolers), ...crowded, ...fencedEarly];
   }
 
@@ -144,6 +140,11 @@ export class Poolers {
     const { digest, revision, state: reported, canCheck, checked } = report;
     const id = poolerId(report);
     this.#requireKey(digest);
+    if (report.isTooOld) {
+      // Its own log shows only the HTTP status, so the roster reports it too.
+      if (!report.isTrial) this.roster.heard({ ...report, state: "down" }, null);
+      throw new CommandError("old-member", `proxy ${report.name} ${tooOld.problem}`, tooOld.fix);
+    }
     // A controller, which can check, gets the rules in its other polls.
     if (report.isTrial) return this.#answer(id, canCheck ? this.#revision() : revision);
     this.#refreshOwnNode();
@@ -287,7 +288,6 @@ export class Poolers {
       agents: state.members.flatMap((member) => agentUrl(member) ?? []),
       ...(authorities && { authorities }),
       ...(trust && { trust }),
-      ...(trust && this.offer.hasOldMembers && { hasOldMembers: true }),
       ...(check && { check }),
       servers: state.members.filter(({ kind }) => kind === "data").map(serverAddress),
       ...(ownNode &&
@@ -326,9 +326,9 @@ function checkWait(leaseWaitMs: number): Finding[] {
   return [warning("pooler", "pg_replica.lease_wait", problem, fix)];
 }
 
-function cannotCheck(name: string): Finding {
-  const fix = "Upgrade pg_replica on its host, and restart the controller.";
-  return { ...skipped("pooler", `the controller of pooler ${name} is older than 0.5.0`, fix), subject: name };
+function hasCopies(name: string): Finding {
+  const problem = `pooler ${name} uses copies of the passwords, and ignores changes to the roles`;
+  return warning("pooler", name, problem, 'Run "pg_replica proxy setup --directory DIRECTORY" on its host.');
 }
 
 /** Every answer lists them all. */

@@ -71,6 +71,8 @@ export const pollSchema = v.object({
   access: lenient(accessSchema),
   /** True if the request came without TLS. */
   isPlain: flag,
+  /** True if the request lacks a field that every supported release sends. */
+  isTooOld: flag,
   /** Tells the pooler that its route still holds, without ending the poll. Returns false if the pooler has gone. */
   sayUnchanged: lenient(v.function()),
 });

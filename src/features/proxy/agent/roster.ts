@@ -21,6 +21,11 @@ const retiredMs = 3_600_000;
 /** No more can poll one node at a time, because that is the limit on its HTTP connections. */
 export const maxPoolersPerKey = 256;
 
+export const tooOld = {
+  problem: "is refused, because it runs a release before 0.9.0",
+  fix: "Upgrade pg_replica on its host, and restart its controller. Until then, it follows no change of primary.",
+};
+
 export interface RosterEntry {
   /** See `poolerId`. */
   readonly id: string;
@@ -101,6 +106,7 @@ export class Roster {
       const error = (problem: string, fix: string): Finding[] => [
         { ...warning("pooler", name, `pooler ${name} ${problem}`, fix), level: "error" },
       ];
+      if (report.isTooOld) return error(tooOld.problem, tooOld.fix);
       if (!this.#isSilent(entry)) return error("cannot control PgBouncer", "See PgBouncer's log on its host.");
       const repair =
         !report.isReplaceable && report.addresses?.primaryPort !== undefined

@@ -2,14 +2,14 @@
 
 import type { FeatureCode } from "../../../agent/features.js";
 import type { NodeWithServer } from "./commands.js";
-import { admitPooler, configurePooler, hasPoolerLookup, pooler, poolerLookups, revokePooler } from "./commands.js";
+import { admitPooler, hasPoolerLookup, pooler, poolerLookups, revokePooler } from "./commands.js";
 import { LookupGrants } from "./grants.js";
 import { Lockouts } from "./lockouts.js";
 import { OwnNode } from "./own-node.js";
 import { Poolers } from "./poolers.js";
 import type { TrustOffer } from "./trust-offer.js";
 
-const commands = { pooler, admitPooler, configurePooler, revokePooler, hasPoolerLookup, poolerLookups };
+const commands = { pooler, admitPooler, revokePooler, hasPoolerLookup, poolerLookups };
 type OwnCommands = typeof commands;
 
 declare module "../../../agent/api/table.js" {

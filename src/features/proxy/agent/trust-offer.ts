@@ -4,10 +4,9 @@ import type { NodeContext } from "../../../agent/context.js";
 import type { Network } from "../../../agent/environment.js";
 import type { Member } from "../../../control/state/member.js";
 import { parseConninfo } from "../../../postgres/client/conninfo.js";
-import { predatesMemberTls } from "../state/older-releases.js";
 import { type ClusterTrust, isSameTrust } from "../state/trust.js";
 
-export interface TrustOfferOptions extends Pick<NodeContext, "config" | "gossip" | "state"> {
+export interface TrustOfferOptions extends Pick<NodeContext, "config" | "state"> {
   readonly network?: Pick<Network, "peerCa" | "servesOtherCertificate">;
 }
 
@@ -33,12 +32,6 @@ export class TrustOffer {
   get revision(): number {
     this.#refresh();
     return this.#revision;
-  }
-
-  /** True while a proxy that insists on `trust` could not poll some member. */
-  get hasOldMembers(): boolean {
-    const { state, gossip } = this.#options;
-    return state().members.some(({ id }) => predatesMemberTls(gossip.get(id)?.gossip.agentVersion));
   }
 
   #refresh(): void {

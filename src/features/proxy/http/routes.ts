@@ -28,5 +28,6 @@ export async function answerPooler(
   const report = await readBody(request, reportSchema, maxReportBytes);
   const sayUnchanged = report.canWait ? request.sendProcessing : undefined;
   const ofRequest = { digest: poolerKeyDigest(key), isPlain: !request.isEncrypted, sayUnchanged };
-  return json(200, await command("pooler", { ...report, ...ofRequest }));
+  const isTooOld = report.canWait === undefined;
+  return json(200, await command("pooler", { ...report, ...ofRequest, isTooOld }));
 }

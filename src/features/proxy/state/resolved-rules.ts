@@ -31,12 +31,6 @@ export function resolveRules(rules: readonly HbaRule[], facts: RuleFacts): Route
     .flatMap((rule) => withNetworks(rule, facts));
 }
 
-/** An agent of release 0.6.0 lists the members of a rule's groups beside it. */
-export function withMembers({ members, ...rule }: RouteRule): RouteRule {
-  if (members === undefined || !members.every(isPlain)) return rule;
-  return { ...rule, users: [...rule.users.filter((entry) => !entry.startsWith("+")), ...members] };
-}
-
 /** False if the change only admits further logins with a password, or rejects fewer. That cannot end a pooler's access. */
 export function mayRevoke(before: readonly RouteRule[], after: readonly RouteRule[]): boolean {
   const flatten = (rules: readonly RouteRule[]) =>

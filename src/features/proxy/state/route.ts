@@ -50,22 +50,20 @@ export interface Route {
   readonly status: "open" | "drain" | "hold";
   /** Set during a planned pause. It replaces `holdLimitMs`, and the hold then also lasts while no node answers. */
   readonly holdMs?: Millis | undefined;
-  /** Set while quorum mode is in force. Absent before 0.9.0. */
+  /** Set while quorum mode is in force. */
   readonly isQuorum?: boolean | undefined;
   readonly primary: ServerAddress | null;
   /** The base URLs of the members' HTTP endpoints. */
   readonly agents: readonly string[];
   /** The certificates of the cluster's own CAs, as PEM text. Only a primary that uses HTTPS sends them, for poolers without `trust`. */
   readonly authorities?: string | undefined;
-  /** Absent if the members do not use TLS, and before 0.9.0. */
+  /** Absent if the members do not use TLS. */
   readonly trust?: ClusterTrust | undefined;
-  /** Set while some member cannot be polled with `trust`. */
-  readonly hasOldMembers?: boolean | undefined;
   /** Set while the primary waits for this pooler's `CheckAnswer`. */
   readonly check?: CheckRequest | undefined;
-  /** All data nodes. Absent before 0.6.0. */
-  readonly servers?: readonly ServerAddress[] | undefined;
-  /** The node that sent this. Absent for a witness, and before 0.6.0. */
+  /** All data nodes. */
+  readonly servers: readonly ServerAddress[];
+  /** The node that sent this. Absent for a witness. */
   readonly node?: RouteNode | undefined;
 }
 
@@ -75,8 +73,6 @@ export interface RouteRule extends HbaRule {
   readonly written?: { readonly address: string; readonly text: string };
   /** The addresses that a rule for a domain does not match. */
   readonly except?: readonly string[];
-  /** See `withMembers`. */
-  readonly members?: readonly string[] | undefined;
 }
 
 /** What a node needs to know to predict which clients a proxy refuses. */
@@ -96,7 +92,7 @@ export interface RouteNode {
   readonly name: string;
   /** True for a standby that keeps up with the primary. */
   readonly isReadable: boolean;
-  /** Set while it is a standby that has fallen behind or is cut off and has clients, or while its server hangs. Absent before 0.7.0. */
+  /** Set while it is a standby that has fallen behind or is cut off and has clients, or while its server hangs. */
   readonly lagging?: StandbyClients | undefined;
   /** Its rules for TCP connections, in their order. Absent until it has read them, and if the pooler has them already. */
   readonly rules?: readonly RouteRule[] | undefined;
@@ -110,10 +106,10 @@ export interface CheckRequest {
     readonly agent: string | null;
     readonly server: ServerAddress | null;
   }>;
-  /** Some of the databases that the pooler's lookup role may connect to. Absent before 0.8.0. */
-  readonly databases?: readonly string[] | undefined;
-  /** The poolers log in one after the other, because together they could use up max_connections. Absent before 0.8.0. */
-  readonly delayMs?: Millis | undefined;
+  /** Some of the databases that the pooler's lookup role may connect to. */
+  readonly databases: readonly string[];
+  /** The poolers log in one after the other, because together they could use up max_connections. */
+  readonly delayMs: Millis;
 }
 
 /** No node has this name. */
@@ -135,7 +131,7 @@ export const maxProblemLength = 600;
 export interface CheckAnswer {
   readonly id: number;
   readonly problems: readonly PoolerProblem[];
-  /** The number of connections that its pools may open to the primary. Absent before 0.8.0. */
+  /** The number of connections that its pools may open to the primary. */
   readonly poolLimit?: number | undefined;
 }
 
@@ -153,9 +149,9 @@ export interface PoolerReport {
   readonly revision: string;
   /** `drained`: paused, with no transaction running. `down`: PgBouncer does not answer. */
   readonly state: "serving" | "drained" | "down";
-  /** False if the pooler has copies of the passwords. A 0.3.0 controller does not say. */
+  /** False until `proxy setup` has given a lookup role to a directory that has copies of the passwords. */
   readonly usesLookup?: boolean;
-  /** Controllers before 0.5.0 ignore a `CheckRequest`. */
+  /** True for a controller, and absent for a command. */
   readonly canCheck?: boolean;
   /** True for a container, whose successor may have another name. It is not missed while its key has another pooler. */
   readonly isReplaceable?: boolean;
@@ -163,11 +159,8 @@ export interface PoolerReport {
   /** The request only tests a new connection, and says nothing about the pooler. */
   readonly isTrial?: boolean;
   readonly addresses?: ProxyAddresses | undefined;
-  /** Absent before 0.7.0. */
   readonly access?: ProxyAccess | undefined;
-  /** An agent of release 0.6.0 keeps `Route.node` current only if this is true. */
-  readonly needsNode?: boolean;
-  /** True if the controller takes the status "102 Processing" as a repetition of the last route. Absent before 0.8.0. */
+  /** True if the controller takes the status "102 Processing" as a repetition of the last route. */
   readonly canWait?: boolean;
 }
 

@@ -26,11 +26,6 @@ export const poolerMethods: readonly string[] = ["scram-sha-256", "md5", "trust"
 
 const marker = `${generatedRuleComment}a pooler`;
 
-/** Returns null if the rule does not admit one of the pooler's roles by name. */
-export function lookupRule(rule: string, lookup: PoolerLookup): string | null {
-  return lookupRules(rule, (entry) => (lookup.entries.includes(entry) ? [lookup.role] : []))[0] ?? null;
-}
-
 /** @param rolesFor returns the lookup roles that have this entry */
 function lookupRules(rule: string, rolesFor: (entry: string) => readonly string[]): string[] {
   const { type, databases, users, place, method, options } = splitRule(rule);

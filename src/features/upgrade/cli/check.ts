@@ -2,10 +2,9 @@
 import { randomUUID } from "node:crypto";
 import type { AgentClient } from "../../../cli/client/agent-client.js";
 import { CliError, describeError, hintOf } from "../../../cli/errors.js";
-import { type Finding, isProblem } from "../../../control/values/findings.js";
+import { isProblem } from "../../../control/values/findings.js";
 import { isUnable, unableBecause } from "../../../control/values/unable.js";
 import type { MemberView, NodeView } from "../../../control/view/node-view.js";
-import { reportsOldPooler } from "../../proxy/state/older-releases.js";
 import type { Holdings, LostSlot, NodeCheck, Problem } from "../tasks/types.js";
 
 export interface CheckOptions {
@@ -150,13 +149,6 @@ function poolerWarnings({ members }: NodeView): Located[] {
   return members.flatMap(({ name: node, findings = [] }) =>
     findings
       .filter((finding) => finding.check === "pooler" && isProblem(finding))
-      .map((finding) => ({ node, problem: describePoolerProblem(finding), fix: finding.fix })),
+      .map((finding) => ({ node, problem: finding.problem, fix: finding.fix })),
   );
-}
-
-/** A controller from 0.3.0 does not know that a pause can be long. */
-function describePoolerProblem(finding: Finding): string {
-  return reportsOldPooler(finding)
-    ? `pooler ${finding.subject} is from 0.3.0, and may resume too early`
-    : finding.problem;
 }

@@ -91,7 +91,6 @@ const allowed: Readonly<Record<CommandName, readonly Who[]>> = {
   promoteCluster: admins,
   setUpstream: admins,
   admitPooler: admins,
-  configurePooler: admins,
   revokePooler: admins,
   createToken: admins,
   revokeToken: admins,

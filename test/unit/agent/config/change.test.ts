@@ -385,19 +385,11 @@ test("a rule for a pooler's role is followed by one for the lookup role that the
   assert.deepEqual([session.document.postgresql?.pg_hba, warnings], [[otherRule, appRule, lookupRule], []]);
 });
 
-test("generated rules disappear with the last pooler, or if the primary's release has no lookup roles", async () => {
-  const cases: Array<(session: Session) => unknown> = [
-    ({ cluster }) => cluster.apply({ type: "poolerKey", digest: "digest", valid: false }),
-    ({ answers }) => {
-      answers["a:poolerLookups"] = () => Promise.reject(new CommandError("unknown-command", "unknown command"));
-    },
-  ];
-  for (const prepare of cases) {
-    const session = sessionWithPooler();
-    prepare(session);
-    const { warnings } = await session.change(allowOther);
-    assert.deepEqual([session.document.postgresql?.pg_hba, warnings], [[appRule, otherRule], []]);
-  }
+test("generated rules disappear with the last pooler", async () => {
+  const session = sessionWithPooler();
+  session.cluster.apply({ type: "poolerKey", digest: "digest", valid: false });
+  const { warnings } = await session.change(allowOther);
+  assert.deepEqual([session.document.postgresql?.pg_hba, warnings], [[appRule, otherRule], []]);
 });
 
 test("generated rules stay if no primary answers, and a change of rules warns about it", async () => {

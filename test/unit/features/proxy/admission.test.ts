@@ -11,12 +11,7 @@ import {
   newLockouts,
   standingLockouts,
 } from "../../../../src/features/proxy/state/lockouts.js";
-import {
-  mayRevoke,
-  type RuleFacts,
-  resolveRules,
-  withMembers,
-} from "../../../../src/features/proxy/state/resolved-rules.js";
+import { mayRevoke, type RuleFacts, resolveRules } from "../../../../src/features/proxy/state/resolved-rules.js";
 import type { RouteRule } from "../../../../src/features/proxy/state/route.js";
 import { countingReads, parseRules, patternsFor } from "./rule-text.js";
 
@@ -248,8 +243,6 @@ test("only a change that can end a login makes a pooler replace its connections"
 
 test("a member whose name looks like a keyword is not taken for one", () => {
   const [rule = assert.fail()] = parseRules(["host all +staff,app all"]);
-  assert.deepEqual(withMembers({ ...rule, members: ["alice"] }).users, ["app", "alice"]);
-  assert.deepEqual(withMembers({ ...rule, members: ["all"] }).users, rule.users);
   assert.deepEqual(resolveRules([rule], { ...facts, users: mapOf({ "+staff": ["all"] }) })[0]?.users, rule.users);
 });
 

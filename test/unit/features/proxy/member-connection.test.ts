@@ -63,6 +63,7 @@ const route: Route = {
   fromHolder: true,
   status: "open",
   primary: null,
+  servers: [],
   agents: ["http://127.0.0.1:1"],
 };
 const report = { name: "web:6432", revision: "", state: "serving" } as const;

@@ -28,7 +28,7 @@ test("a pooler blocks a switchover only if it can reach no agent but the primary
   const nodes = ["a", "b", "c"].map((name) => ({ name, agent: name, server: null }));
   const verdict = async (...closed: string[]) => {
     const checker = new Checker(directory, 1, async (agent) => assert(!closed.includes(agent), "untrusted"));
-    const { problems } = await checker.check({ id: 1, nodes });
+    const { problems } = await checker.check({ id: 1, nodes, databases: [], delayMs: 0 });
     return problems
       .filter(({ problem }) => /HTTP port/.test(problem))
       .map(({ level, successor }) => [level, successor]);

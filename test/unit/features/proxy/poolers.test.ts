@@ -109,7 +109,7 @@ function agent(selfId = 1, more: Partial<PoolersOptions> = {}) {
     switchoverProgress: () => switchover.progress,
     ...more,
   });
-  const ask = (report: Partial<PoolerReport> & { digest?: string } = {}) =>
+  const ask = (report: Partial<PoolerReport> & { digest?: string; isTooOld?: boolean } = {}) =>
     clock.finish(
       poolers.poll({ digest: "key", name: "p", revision: "", state: "serving", usesLookup: true, ...report }),
     );
@@ -266,7 +266,7 @@ test("a new agent gives the poolers a second to reconnect, unless no key is regi
 test("only the primary warns of poolers that use copies of the passwords", async () => {
   const warnedOf = async (selfId: number) => {
     const { poolers, ask } = agent(selfId);
-    await ask({ name: "lookup", canCheck: true });
+    await ask({ name: "lookup" });
     await ask({ name: "copies", usesLookup: false });
     return poolers.findings.map(({ subject }) => subject);
   };
@@ -275,11 +275,11 @@ test("only the primary warns of poolers that use copies of the passwords", async
 
 test("a check asks each pooler about the running nodes, and turns its answer into findings", async () => {
   const { clock, poolers, ask, hearStandby } = agent();
-  const { revision } = await ask({ canCheck: true });
+  const { revision } = await ask();
   hearStandby(2);
   const checked = poolers.check();
   await clock.advance(0);
-  const { check } = await ask({ canCheck: true, revision });
+  const { check } = await ask({ revision });
   assert.deepEqual(
     check?.nodes.map(({ agent, server }) => [agent, server?.host]),
     [
@@ -291,9 +291,9 @@ test("a check asks each pooler about the running nodes, and turns its answer int
   const problems = ["b", "*", undefined].map(
     (successor) => ({ level: "error", successor, problem: "fails", fix: "" }) as const,
   );
-  await ask({ canCheck: true, checked: { id: check.id - 1, problems } });
+  await ask({ checked: { id: check.id - 1, problems } });
   assert.equal(poolers.findings.length, 0, "that answer is to an earlier check");
-  await ask({ canCheck: true, checked: { id: check.id, problems } });
+  await ask({ checked: { id: check.id, problems } });
   await clock.finish(checked);
   assert.deepEqual(
     poolers.findings.map(({ problem, blocks, peer }) => [problem, blocks, peer]),
@@ -307,7 +307,7 @@ test("a check asks each pooler about the running nodes, and turns its answer int
 
 test("a check asks only four of the containers that share a key", async () => {
   const { clock, poolers, ask } = agent();
-  const reports = [..."abcdefg"].map((name) => ({ name, canCheck: true, isReplaceable: name !== "g" }));
+  const reports = [..."abcdefg"].map((name) => ({ name, isReplaceable: name !== "g" }));
   for (const report of reports) await ask(report);
   const checked = poolers.check();
   await clock.advance(0);
@@ -322,7 +322,7 @@ test("the primary warns of a short lease_wait only in quorum mode, and only if a
     cluster.apply({ type: "poolerKey", digest: "key", valid: true });
     const { poolers, ask } = agent(1, { state: () => cluster.state, config: () => configOf({ leaseWaitMs }) });
     assert.equal(poolers.findings.length, 0);
-    await ask({ canCheck: true });
+    await ask();
     return poolers.findings.map(({ subject }) => subject);
   };
   assert.deepEqual(await warnedOf(quorumCluster(), 9999), ["pg_replica.lease_wait"]);
@@ -331,11 +331,10 @@ test("the primary warns of a short lease_wait only in quorum mode, and only if a
   assert.deepEqual(await warnedOf(steadyCluster(), 0), []);
 });
 
-test("a controller that is too old or does not answer is reported as not checked, and blocks nothing", async () => {
+test("a controller that does not answer is reported as not checked, and blocks nothing", async () => {
   const { clock, poolers, ask } = agent();
   const poll = async () => {
-    await ask({ name: "old" });
-    await ask({ name: "silent", canCheck: true });
+    await ask({ name: "silent" });
   };
   await poll();
   const checked = poolers.check();
@@ -343,24 +342,21 @@ test("a controller that is too old or does not answer is reported as not checked
   await poll();
   assert.deepEqual(
     poolers.findings.map(({ subject, level, blocks }) => [subject, level, blocks]),
-    [
-      ["old", "unknown", []],
-      ["silent", "unknown", []],
-    ],
+    [["silent", "unknown", []]],
   );
 });
 
 test("a pooler's problem still blocks a switchover if the next check is not answered in time", async () => {
   const { clock, poolers, ask } = agent();
-  await ask({ canCheck: true });
+  await ask();
   const checked = poolers.check();
   await clock.advance(0);
-  const id = (await ask({ canCheck: true })).check?.id ?? 0;
-  await ask({ canCheck: true, checked: { id, problems: [{ level: "error", successor: "*", problem: "", fix: "" }] } });
+  const id = (await ask()).check?.id ?? 0;
+  await ask({ checked: { id, problems: [{ level: "error", successor: "*", problem: "", fix: "" }] } });
   await clock.finish(checked);
   for (let round = 0; round < 2; round++) {
     await clock.finish(poolers.check());
-    await ask({ canCheck: true });
+    await ask();
     assert.deepEqual(
       poolers.findings.map(({ level, blocks }) => `${level} ${blocks}`),
       ["error switchover", "unknown "],
@@ -369,7 +365,7 @@ test("a pooler's problem still blocks a switchover if the next check is not answ
 });
 
 const ofProxy = { host: "127.0.0.1", isLocal: true, primaryPort: 5000, pooledPort: 6432, poolMode: "transaction" };
-const shared = { canCheck: true, addresses: { ...ofProxy, host: "10.0.0.1", isLocal: false } };
+const shared = { addresses: { ...ofProxy, host: "10.0.0.1", isLocal: false } };
 const fleet = Array.from({ length: 15 }, (_, at) => `web${at + 10}:6432`);
 
 test("a key that no proxy uses, and a fleet that scales down to zero, give no finding", async () => {
@@ -377,7 +373,7 @@ test("a key that no proxy uses, and a fleet that scales down to zero, give no fi
     const { clock, poolers, ask } = agent();
     for (const count of [0, 15, 1, 0]) {
       await clock.advance(10_000);
-      for (const name of fleet.slice(0, count)) await ask({ name, canCheck: true, isReplaceable, addresses: ofProxy });
+      for (const name of fleet.slice(0, count)) await ask({ name, isReplaceable, addresses: ofProxy });
       assert.deepEqual([poolers.findings, poolers.roster.proxies().length], [[], count]);
     }
   }
@@ -387,7 +383,7 @@ test("a local proxy whose PgBouncer stays down is an error until its host goes",
   const { clock, poolers, ask } = agent();
   const problemsAfter = async (seconds: number) => {
     for (let second = 0; second < seconds; second++) {
-      await ask({ canCheck: true, addresses: ofProxy, state: "down" });
+      await ask({ addresses: ofProxy, state: "down" });
       await clock.advance(1000);
     }
     return poolers.findings.map(({ level, problem }) => `${level}: ${problem}`);
@@ -403,23 +399,23 @@ test("a silent proxy for other hosts is an error, and counts as retired only whi
   await ask(shared);
   await clock.advance(10_000);
   assert.match(poolers.findings[0]?.fix ?? "", /^Run "pg_replica proxy setup --node-address .* revoke key"/);
-  await ask({ name: "other", canCheck: true, addresses: ofProxy });
+  await ask({ name: "other", addresses: ofProxy });
   assert.match(poolers.findings[0]?.fix ?? "", /other poolers still use its key/);
   await clock.advance(3_600_000);
   assert.deepEqual(
     poolers.findings.map(({ level, problem }) => `${level}: ${problem}`),
     ["error: pooler p no longer follows the cluster"],
   );
-  await ask({ name: "other", canCheck: true, addresses: ofProxy });
+  await ask({ name: "other", addresses: ofProxy });
   assert.deepEqual(poolers.findings, []);
 });
 
 test("fifteen proxies give one finding for each cause, although each names its own address", async () => {
   const { clock, poolers, ask } = agent();
-  for (const name of fleet) await ask({ name, canCheck: true });
+  for (const name of fleet) await ask({ name });
   const checked = poolers.check();
   await clock.advance(0);
-  const id = (await ask({ name: "web10:6432", canCheck: true })).check?.id ?? 0;
+  const id = (await ask({ name: "web10:6432" })).check?.id ?? 0;
   for (const [at, name] of fleet.entries()) {
     const address = at % 2 === 0 ? `10.0.1.${at}` : `fd00::${at}`;
     const problems = [
@@ -427,7 +423,7 @@ test("fifteen proxies give one finding for each cause, although each names its o
       { level: "error", successor: "c", problem: `has no rule for "${address}"`, fix: `Admit ${address} there.` },
       ...(at === 3 ? [{ level: "warning", problem: "has a problem of its own", fix: "" } as const] : []),
     ] as const;
-    await ask({ name, canCheck: true, checked: { id, problems } });
+    await ask({ name, checked: { id, problems } });
   }
   await clock.finish(checked);
   assert.deepEqual(
@@ -445,17 +441,15 @@ test("fifteen proxies give one finding for each cause, although each names its o
 });
 
 test("fifteen proxies that are outdated in the same way give one finding", async () => {
-  for (const usesLookup of [true, false]) {
-    const { poolers, ask } = agent();
-    for (const name of fleet) await ask({ name, usesLookup });
-    assert.equal(poolers.findings.length, 1);
-  }
+  const { poolers, ask } = agent();
+  for (const name of fleet) await ask({ name, usesLookup: false });
+  assert.equal(poolers.findings.length, 1);
 });
 
 test("the primary warns once the pools in use can take all of its connections, also those of unchecked containers", async () => {
   const problemsOf = async (count: number, poolLimit: number, isReplaceable = false) => {
     const { clock, poolers, ask } = agent();
-    const reports = fleet.slice(0, count).map((name) => ({ name, canCheck: true, isReplaceable }));
+    const reports = fleet.slice(0, count).map((name) => ({ name, isReplaceable }));
     for (const report of reports) await ask(report);
     const checked = poolers.check();
     await clock.advance(0);
@@ -480,7 +474,7 @@ test("a proxy whose host was renamed is not missed under its old name", async ()
   const { clock, poolers, ask } = agent();
   const from = (name: string, source: string) => {
     const access = { sources: { a: source }, admit: [], isLocal: false, hasHaproxy: true, filtersPool: true };
-    return ask({ name, canCheck: true, addresses: { ...ofProxy, isLocal: false }, access });
+    return ask({ name, addresses: { ...ofProxy, isLocal: false }, access });
   };
   await from("old", "10.0.0.1");
   await from("gone", "10.0.0.2");
@@ -499,19 +493,22 @@ test("a proxy whose host was renamed is not missed under its old name", async ()
 test("the primary warns before the proxies use up its HTTP connections", async () => {
   const { poolers, ask } = agent();
   const subjects = () => poolers.findings.map(({ subject }) => subject);
-  for (let count = 1; count <= 200; count++) await ask({ name: `host${count}`, canCheck: true });
+  for (let count = 1; count <= 200; count++) await ask({ name: `host${count}` });
   assert.deepEqual(subjects(), []);
-  await ask({ name: "one-more", canCheck: true });
+  await ask({ name: "one-more" });
   assert.deepEqual(subjects(), ["proxies"]);
 });
 
-test("the fix for copies of the passwords advises an upgrade only for an older controller", async () => {
-  const { poolers, ask } = agent();
-  await ask({ name: "current", usesLookup: false, canCheck: true });
-  await ask({ name: "older", usesLookup: false });
-  assert.deepEqual(
-    poolers.findings.map(({ fix }) => fix.split(" ")[0]),
-    ["Stop", "Upgrade"],
+test("a proxy of an unsupported release is refused and reported, and no switchover waits for it", async () => {
+  const { clock, poolers, ask } = agent();
+  for (let polls = 0; polls < 7; polls++) {
+    await assert.rejects(ask({ isTooOld: true }), { code: "old-member", message: /before 0.9.0/ });
+    await clock.advance(1000);
+  }
+  assert.deepEqual(poolers.undrained(), []);
+  assert.match(
+    poolers.findings.map(({ level, problem, fix }) => `${level}: ${problem}. ${fix}`).join("\n"),
+    /^error: \w+ p is refused, .* Upgrade pg_replica on its host.*$/,
   );
 });
 
@@ -641,7 +638,7 @@ test("a pooler cannot report a drain, an address or a check for its namesake wit
   const { cluster, clock, poolers, ask, beginDrain } = agent();
   cluster.apply({ type: "poolerKey", digest: "other", valid: true });
   const at = (host: string) => ({ host, isLocal: false, pooledPort: 6432, poolMode: "transaction" });
-  await ask({ canCheck: true, addresses: at("real") });
+  await ask({ addresses: at("real") });
   await ask({ digest: "other", addresses: at("false") });
   assert.deepEqual(
     poolers.roster.proxies().map(({ host }) => host),
@@ -649,9 +646,9 @@ test("a pooler cannot report a drain, an address or a check for its namesake wit
   );
   const checked = poolers.check();
   await clock.advance(0);
-  const id = (await ask({ canCheck: true })).check?.id ?? assert.fail();
+  const id = (await ask()).check?.id ?? assert.fail();
   await ask({ digest: "other", checked: { id, problems: [] } });
-  await ask({ canCheck: true, checked: { id, problems: [{ level: "error", problem: "fails", fix: "" }] } });
+  await ask({ checked: { id, problems: [{ level: "error", problem: "fails", fix: "" }] } });
   await clock.finish(checked);
   assert(poolers.findings.some(({ problem }) => problem === "pooler p fails"));
 
@@ -663,32 +660,30 @@ test("a pooler cannot report a drain, an address or a check for its namesake wit
 
 test("poolers contribute a limited number of findings, of which those that refuse a switchover come first", async () => {
   const { clock, poolers, ask } = agent();
-  for (const name of "pqr") await ask({ name, canCheck: true });
+  for (const name of "pqr") await ask({ name });
   const checked = poolers.check();
   await clock.advance(0);
   for (const name of "pqr") {
-    const id = (await ask({ name, canCheck: true })).check?.id ?? assert.fail();
+    const id = (await ask({ name })).check?.id ?? assert.fail();
     const successor = name === "r" ? "*" : undefined;
     const problems = [..."stuvwx"].map(
       (text) => ({ level: "error", successor, problem: name + text, fix: "" }) as const,
     );
-    await ask({ name, canCheck: true, checked: { id, problems } });
+    await ask({ name, checked: { id, problems } });
   }
   await clock.finish(checked);
   assert.equal(poolers.findings.map(({ subject }) => subject).join(""), "pprrrrrr");
 });
 
-test("the route offers the peers' CA, and says whether it covers the servers and whether a member is too old", async () => {
+test("the route offers the peers' CA, and says whether it covers the servers", async () => {
   assert.equal((await agent().ask()).trust, undefined);
   let ca = "first";
   const config = () => configOf({ tlsCaFile: "/ca.crt" });
-  const { cluster, ask, hearPrimary } = agent(2, { config, network: { peerCa: () => ca } });
+  const { cluster, ask } = agent(2, { config, network: { peerCa: () => ca } });
   const first = await ask();
-  assert.deepEqual([first.trust, first.hasOldMembers], [{ ca, members: [..."abc"], coversServers: false }, undefined]);
+  assert.deepEqual(first.trust, { ca, members: [..."abc"], coversServers: false });
   ca = "second";
   assert.notEqual((await ask()).revision, first.revision);
-  hearPrimary({ agentVersion: "0.8.0" });
-  assert.equal((await ask()).hasOldMembers, true);
   const coversWith = (...dsns: string[]) => {
     const members = cluster.state.members.map((member, at) => ({ ...member, dsn: dsns[at % dsns.length] ?? "" }));
     const state = () => ({ ...cluster.state, members });

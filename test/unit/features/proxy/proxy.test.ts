@@ -76,16 +76,13 @@ test("a local proxy admits its containers exactly when it admits its own host, w
   assert.deepEqual(kinds(`host all all ${source}/32 ident`), ["gains", "gains"]);
 });
 
-test("PgBouncer gets the primary's rules unless it is on loopback, or in a container beside nodes that send none", () => {
-  const addresses = (routes: ProxyRoutes, isLocal: boolean, isContainer: boolean) =>
-    routes.pooledRules([], isLocal, isContainer)?.map(({ address }) => address);
+test("PgBouncer gets the primary's rules unless it is on loopback", () => {
+  const addresses = (routes: ProxyRoutes, isLocal: boolean) =>
+    routes.pooledRules([], isLocal)?.map(({ address }) => address);
   const current = routesWith({ a: ["host app app 10.1.0.0/24"] });
-  assert.deepEqual(addresses(current, false, true), ["10.1.0.0/24"]);
-  assert.deepEqual(addresses(current, true, false), ["127.0.0.0/8", "::1/128"]);
-  const silent = routesWith({});
-  assert.equal(addresses(silent, false, true), undefined);
-  silent.follow({ status: "open", primary: { name: "a", host: "10.0.0.9", port: 5432 } });
-  assert.deepEqual([addresses(silent, false, true), addresses(silent, false, false)], [["all"], undefined]);
+  assert.deepEqual(addresses(current, false), ["10.1.0.0/24"]);
+  assert.deepEqual(addresses(current, true), ["127.0.0.0/8", "::1/128"]);
+  assert.equal(addresses(routesWith({}), false), undefined);
 });
 
 test("a standby keeps up through a burst of WAL, but not while it stays behind", () => {

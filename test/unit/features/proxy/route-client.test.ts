@@ -20,6 +20,7 @@ const route: Route = {
   fromHolder: true,
   status: "open",
   primary: null,
+  servers: [],
   agents: ["http://127.0.0.1:1"],
 };
 const signs = 8;

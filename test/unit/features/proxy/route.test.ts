@@ -11,7 +11,16 @@ import {
 
 function route(index: number, status: Route["status"], fromHolder = false): Route {
   const primary = { name: "", host: "", port: index };
-  return { revision: "", token: { term: 1, index }, applied: index, fromHolder, status, primary, agents: [] };
+  return {
+    revision: "",
+    token: { term: 1, index },
+    applied: index,
+    fromHolder,
+    status,
+    primary,
+    servers: [primary],
+    agents: [],
+  };
 }
 
 test("the holder's answer outranks a standby's, until a newer promotion is known", () => {

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { lookupRule, withLookupRules } from "../../../../src/features/proxy/state/rules.js";
+import { withLookupRules } from "../../../../src/features/proxy/state/rules.js";
 
 const lookup = { role: "lookup", entries: ["app", "my app", "+readers"] };
+const generatedFor = (rule: string) =>
+  withLookupRules({ postgresql: { pg_hba: [rule] } }, [lookup]).postgresql?.pg_hba?.[1];
 
 test("a lookup role is admitted only to the databases and from the addresses of its pooler's roles", () => {
   for (const [rule, expected] of [
@@ -21,7 +23,7 @@ test("a lookup role is admitted only to the databases and from the addresses of 
     ["host replication app all md5"],
     ["local all app md5"],
   ] as const)
-    assert.equal(lookupRule(rule, lookup)?.replace(/ #.*/, ""), expected, rule);
+    assert.equal(generatedFor(rule)?.replace(/ #.*/, ""), expected, rule);
 });
 
 test("generated rules are added once, and go with their rule or their pooler", () => {

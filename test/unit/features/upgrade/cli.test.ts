@@ -6,7 +6,6 @@ import { newOperation } from "../../../../src/control/operations/progress.js";
 import type { Operation, Plan } from "../../../../src/control/state/operations/record.js";
 import { skipped, warning } from "../../../../src/control/values/findings.js";
 import type { NodeView } from "../../../../src/control/view/node-view.js";
-import { hasCopies } from "../../../../src/features/proxy/state/older-releases.js";
 import { runUpgrade, type UpgradeOptions } from "../../../../src/features/upgrade/cli/upgrade.js";
 import type { NodeCheck } from "../../../../src/features/upgrade/tasks/types.js";
 import { fakeTerminal, startFakeAgent } from "../../cli/fake-agent.js";
@@ -74,17 +73,14 @@ test("a standby cluster, and a version that is not newer, are refused", async (t
   await assert.rejects(upgrade(t, {}, { to: 15 }), /already runs PostgreSQL 15/);
 });
 
-test("--check calls only a pooler from 0.3.0 outdated, and shows other poolers' problems unchanged", async (t) => {
+test("--check shows the proxies' problems", async (t) => {
   const findings = [
-    warning("pooler", "old", "pooler old uses copies of the passwords", "Upgrade pg_replica on its host."),
-    hasCopies("older"),
-    hasCopies("new", true),
     warning("pooler", "lost", "pooler lost no longer follows the cluster", "See the controller's log."),
     skipped("pooler", "pooler slow did not answer in time"),
   ];
   const { text } = await upgrade(t, { view: { members: [fakeMember(1, "a", { findings })] } }, { check: true });
-  assert.deepEqual(text.match(/\w+ is from 0.3.0/g), ["old is from 0.3.0", "older is from 0.3.0"]);
-  assert.match(text, /new uses copies.*lost no longer follows/s);
+  assert.match(text, /lost no longer follows/);
+  assert.doesNotMatch(text, /slow/);
 });
 
 test("no option overrides a problem", async (t) => {

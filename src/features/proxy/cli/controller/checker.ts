@@ -134,7 +134,7 @@ export class Checker {
 
   async #checkServers(
     console: AdminConsole,
-    { nodes, databases: open = ["postgres"], delayMs = 0 }: CheckRequest,
+    { nodes, databases: open, delayMs }: CheckRequest,
     { destination, isLeftOut }: PrimaryAccess,
   ): Promise<Omit<CheckAnswer, "id">> {
     const servers = nodes.flatMap(({ server }) => server ?? []);

@@ -4,7 +4,6 @@ import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { CliError, describeError } from "../../../../cli/errors.js";
 import type { Terminal } from "../../../../cli/output/terminal.js";
-import { readFileIfThere } from "../../../../storage/durable-file.js";
 import { Queue } from "../../../../storage/queue.js";
 import {
   type CheckAnswer,
@@ -18,7 +17,6 @@ import {
 import { type ClusterTrust, isSameTrust } from "../../state/trust.js";
 import {
   type ControllerSettings,
-  copiesSecrets,
   iniSetting,
   poolerName,
   poolerPaths,
@@ -89,19 +87,17 @@ class Controller {
     this.#nodes = new NodeAddresses(addresses, (error) => this.#logOnce(`could not update "${addresses}"`, error));
     this.#pooler = new Pooler(directory, settings.port, log);
     const isRevoked = () => this.#revokedKey !== null;
-    const isContainer = settings.isReplaceable === true;
     this.#proxy = new ProxyController({
       directory,
       pooledPort: settings.port,
-      isContainer,
       table: this.#routes,
       nodes: this.#nodes,
       isRevoked,
       log,
     });
     this.#programs = new ReplacedPrograms(directory, settings.port);
-    const usesLookup = !copiesSecrets(readFileIfThere(poolerPaths(directory).config) ?? "");
-    const traits = { usesLookup, canCheck: true, isReplaceable: isContainer };
+    const usesLookup = iniSetting(readIni(directory), "auth_query") !== undefined;
+    const traits = { usesLookup, canCheck: true, isReplaceable: settings.isReplaceable === true };
     this.#report = { name: poolerName(settings.port), revision: "", state: "serving", ...traits };
     const trial = { ...this.#report, isTrial: true };
     this.#checker = new Checker(directory, settings.port, (agent) => pollRoute(agent, this.#settings, trial));
@@ -112,9 +108,6 @@ class Controller {
   }
 
   async run(): Promise<never> {
-    if (!this.#report.usesLookup) {
-      this.#log("this pooler uses copies of the passwords; stop it, run pg_replica pgbouncer again, and start it");
-    }
     this.#trackMembers();
     void this.#askOwnNode();
     void this.#changeToTls();
@@ -196,14 +189,14 @@ class Controller {
   }
 
   /**
-   * A proxy of an earlier release, or with such a release's token, has no way to verify the first CA that it is offered. It changes
+   * A proxy that has no CA, as when its cluster had no TLS, cannot verify the first one that it is offered. It changes
    * over once that costs it no agent, because an intermediary may let only plain HTTP through.
    */
   async #changeToTls(): Promise<void> {
     while (this.#settings.trust === undefined) {
       await sleep(rediscoverMs);
       const route = this.#routes.best(performance.now());
-      if (route?.trust === undefined || route.hasOldMembers || route.status !== "open") continue;
+      if (route?.trust === undefined || route.status !== "open") continue;
       const { trust } = route;
       const answering = this.#settings.agents.filter((agent) => !this.#problems.has(pollSubject(agent)));
       try {
@@ -255,7 +248,7 @@ class Controller {
 
   #hear(agent: string, route: Route): void {
     this.#routes.heard(agent, route, performance.now());
-    for (const server of route.servers ?? [route.primary]) if (server) this.#nodes.refresh(server.host);
+    for (const server of route.servers) this.#nodes.refresh(server.host);
     this.#proxy.heard(route);
   }
 

@@ -20,7 +20,6 @@ import { checkOwnAddresses } from "./address-check.js";
 export interface ProxyOptions {
   readonly directory: string;
   readonly pooledPort: number;
-  readonly isContainer: boolean;
   readonly table: RouteTable;
   readonly nodes: NodeAddresses;
   readonly isRevoked: () => boolean;
@@ -50,7 +49,7 @@ export class ProxyController {
     this.#settings = readProxySettings(directory);
   }
 
-  get report(): Pick<PoolerReport, "addresses" | "access" | "needsNode"> {
+  get report(): Pick<PoolerReport, "addresses" | "access"> {
     const settings = this.#settings;
     const access = {
       sources: this.#routes.sources,
@@ -59,12 +58,12 @@ export class ProxyController {
       hasHaproxy: settings !== null,
       filtersPool: existsSync(poolerPaths(this.#options.directory).hba),
     };
-    return { addresses: this.#addresses, access, needsNode: true };
+    return { addresses: this.#addresses, access };
   }
 
   get pooledAccess(): Pick<PoolerGoal, "rules" | "revocations"> {
     const chosen = this.#settings ? admittedNetworks(this.#settings) : [];
-    const rules = this.#routes.pooledRules(chosen, this.#settings !== null && this.#isLocal, this.#options.isContainer);
+    const rules = this.#routes.pooledRules(chosen, this.#settings !== null && this.#isLocal);
     return { rules, revocations: this.#routes.revocations };
   }
 
@@ -151,7 +150,7 @@ export class ProxyController {
     const { table } = this.#options;
     const route = table.best(now);
     // Without a working primary, no standby falls further behind.
-    const servers = route?.fromHolder && route.status === "open" ? (route.servers ?? []) : [];
+    const servers = route?.fromHolder && route.status === "open" ? route.servers : [];
     const lagging = table.nodes(now).flatMap(({ name, lagging: clients }) => {
       const server = servers.find((one) => one.name === name);
       return server && clients ? { name, clients, source: this.#options.nodes.of(server)?.source } : [];

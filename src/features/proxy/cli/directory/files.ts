@@ -6,7 +6,6 @@ import * as v from "valibot";
 import { CliError } from "../../../../cli/errors.js";
 import { tcpTimeouts } from "../../../../cli/routing/timeouts.js";
 import { readFileIfThere } from "../../../../storage/durable-file.js";
-import type { RoleSecret } from "../../agent/commands.js";
 import type { ServerAddress } from "../../state/route.js";
 
 export function poolerPaths(directory: string) {
@@ -43,7 +42,7 @@ const controllerSchema = v.object({
   agents: v.pipe(v.array(v.pipe(v.string(), v.url())), v.nonEmpty()),
   /** PEM text, if the agents use HTTPS with a private CA. */
   ca: v.optional(v.string()),
-  /** If set, the controller polls only verified members, and `ca` is not used. Absent before 0.9.0. */
+  /** If set, the controller polls only verified members, and `ca` is not used. */
   trust: v.optional(trustSchema),
   /** See `PoolerReport`. */
   isReplaceable: v.optional(v.boolean()),
@@ -79,7 +78,7 @@ export interface PoolerLayout {
 const maxClients = 5000;
 
 /**
- * See extension/config/pooler_lookup.c. An older library would echo the name. PgBouncer takes an empty or null secret, and any
+ * See extension/config/pooler_lookup.c. A server without the library would echo the name. PgBouncer takes an empty or null secret, and any
  * other text, for a password, so those must yield no row.
  */
 export const authQuery =
@@ -91,8 +90,7 @@ export function checkLayout({ directory, bind }: Pick<PoolerLayout, "directory" 
   requireText("listen address", bind, /^[\w.:*,-]+$/, "Use * or a comma-separated list of addresses.");
 }
 
-/** @param lookupRole null if the auth file holds copies of the clients' secrets */
-export function pgbouncerIni(layout: PoolerLayout, lookupRole: string | null): string {
+export function pgbouncerIni(layout: PoolerLayout, lookupRole: string): string {
   checkLayout(layout);
   const { directory, bind, port, poolMode, verifiesServers, leaseMs, socketTimeout } = layout;
   const paths = poolerPaths(directory);
@@ -117,7 +115,9 @@ ignore_startup_parameters = extra_float_digits
 
 auth_type = ${layout.clientRules ? `hba\nauth_hba_file = ${paths.hba}` : "scram-sha-256"}
 auth_file = ${paths.users}
-${lookupRole === null ? "" : `auth_user = ${lookupRole}\nauth_query = ${authQuery}\n`}client_tls_sslmode = require
+auth_user = ${lookupRole}
+auth_query = ${authQuery}
+client_tls_sslmode = require
 client_tls_cert_file = ${paths.cert}
 client_tls_key_file = ${paths.key}
 ; Without a CA file, every RELOAD parses the system's CA bundle while clients wait.
@@ -147,11 +147,6 @@ export function iniSetting(ini: string, name: string): string | undefined {
 export function readIni(directory: string): string {
   const { config, local } = poolerPaths(directory);
   return `${readFileIfThere(config)}\n${readFileIfThere(local)}`;
-}
-
-/** True for a pgbouncer.ini that 0.3.0 wrote, or one that was written while the pooler could not use a lookup role. */
-export function copiesSecrets(config: string): boolean {
-  return !/^auth_query = /m.test(config);
 }
 
 /** Returns null if the auth file has no password for the lookup role. */
@@ -189,14 +184,6 @@ export function primaryIni({ host, port }: Omit<ServerAddress, "name">): string 
 export function parsePrimaryIni(text: string | null): Omit<ServerAddress, "name"> | null {
   const [, host, port] = /^\* = host=(\S+) port=(\d+)$/m.exec(text ?? "") ?? [];
   return host === undefined ? null : { host, port: Number(port) };
-}
-
-export function userList(roles: readonly RoleSecret[]): string {
-  const line = ({ name, secret }: RoleSecret) => {
-    requireText("role name", name, /^\P{Cc}+$/u, "Rename the role.");
-    return `"${name.replaceAll('"', '""')}" "${secret}"\n`;
-  };
-  return roles.map(line).join("");
 }
 
 /** Returns true if the file changed. It is not synced: clients may be waiting, and the controller repairs it after a crash. */

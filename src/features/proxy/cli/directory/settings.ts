@@ -22,17 +22,17 @@ const settingsSchema = v.object({
   pooledPort: port,
   /** Clients from these networks come under the rules for the proxy's own address. */
   admit: list,
-  /** The networks of this host's containers. Absent if there are none, and before 0.8.0. */
+  /** The networks of this host's containers. Absent if there are none. */
   containers: v.optional(list),
   /** The host that connection strings name. */
   address: v.optional(v.string()),
-  /** True if the host had that IP address when it was given. Absent before 0.7.0. */
+  /** True if the host had that IP address when it was given. */
   isOwnAddress: v.optional(v.literal(true)),
   /** The roles of the pooled address. If empty, all ordinary roles. */
   user: list,
   /** True if the credentials came from a token. */
   hasToken: v.boolean(),
-  /** From the token. Absent if that was made before 0.7.0. */
+  /** From the token. */
   login: v.optional(loginSchema),
 });
 export type ProxySettings = v.InferOutput<typeof settingsSchema>;

@@ -8,7 +8,7 @@ import {
   rulesByAddress,
 } from "../../state/admission.js";
 import { isLeftOut, type PrimaryAccess } from "../../state/lockouts.js";
-import { mayRevoke, withMembers } from "../../state/resolved-rules.js";
+import { mayRevoke } from "../../state/resolved-rules.js";
 import type { PoolerGoal, PoolerProblem, Route, RouteRule, ServerAddress } from "../../state/route.js";
 import { type Listener, listeners, type Routing } from "../directory/haproxy-files.js";
 import { admittedNetworks, isLocalProxy, type ProxySettings } from "../directory/settings.js";
@@ -22,7 +22,6 @@ export class ProxyRoutes {
   readonly #verdicts = new Map<Listener, { readonly input: string; readonly verdicts: readonly AdmissionVerdict[] }>();
   #servers: readonly ServerAddress[] = [];
   #primary: ServerAddress | null = null;
-  #isBeforeRules = false;
   #pooledRules: readonly RouteRule[] | undefined;
   #revocations = 0;
 
@@ -31,11 +30,7 @@ export class ProxyRoutes {
   }
 
   heard({ node }: Pick<Route, "node">): void {
-    if (node?.rules !== undefined)
-      this.#rules.set(
-        node.name,
-        node.rules.map(withMembers).filter(({ users }) => users.length > 0),
-      );
+    if (node?.rules !== undefined) this.#rules.set(node.name, node.rules);
   }
 
   /** @param route the best one */
@@ -44,9 +39,7 @@ export class ProxyRoutes {
     if (route === undefined || route.status === "hold" || route.primary === null) return;
     const { primary, servers } = route;
     this.#primary = primary;
-    // An agent before 0.6.0 names only the primary, and sends no rules.
-    this.#isBeforeRules = servers === undefined;
-    this.#servers = servers ?? [...this.#servers.filter(({ name }) => name !== primary.name), primary];
+    this.#servers = servers;
     const [before, after] = [this.#pooledRules, this.#rulesOf(primary)[0]];
     if (before && after && before !== after && mayRevoke(before, after)) this.#revocations++;
     this.#pooledRules = after;
@@ -78,16 +71,12 @@ export class ProxyRoutes {
     return Object.fromEntries(known);
   }
 
-  /**
-   * PgBouncer sees the role and the database, so it can apply the primary's rules to the client's own address.
-   * @param isContainer the chart of an earlier release had no such rules, and its upgrade must not lock the clients out
-   */
-  pooledRules(chosen: readonly string[], isLocal: boolean, isContainer: boolean): RouteRule[] | undefined {
+  /** PgBouncer sees the role and the database, so it can apply the primary's rules to the client's own address. */
+  pooledRules(chosen: readonly string[], isLocal: boolean): RouteRule[] | undefined {
     const anyone = { line: 0, type: "host", databases: ["all"], users: ["all"], method: "scram-sha-256", options: [] };
     const admit = (networks: readonly string[]) => networks.map((address) => ({ ...anyone, address }));
     if (isLocal) return admit([...ownHost(true), ...chosen]);
-    if (this.#pooledRules !== undefined) return [...admit(chosen), ...this.#pooledRules];
-    return isContainer && this.#isBeforeRules ? admit(["all"]) : undefined;
+    return this.#pooledRules && [...admit(chosen), ...this.#pooledRules];
   }
 
   /** Null until a primary is known. @param readable the standbys that keep up */
@@ -127,7 +116,7 @@ export class ProxyRoutes {
     if (this.#destinations([primary]).length === 0)
       return warning(
         "has not received the access rules, so HAProxy may refuse all clients",
-        "Upgrade every node, and correct any error in pg_hba.conf.",
+        "Correct any error in pg_hba.conf.",
       );
     const admits = (server: ServerAddress) =>
       this.#destinations([server]).every(({ rules, source }) => admitsApplications(rulesByAddress(rules)(source)));

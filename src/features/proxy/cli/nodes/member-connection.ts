@@ -94,7 +94,7 @@ function shakeHands(endpoint: Endpoint, secureContext: SecureContext): Promise<T
     socket.on("error", (error) => {
       clearTimeout(timer);
       const hasNoTls = /^(ERR_SSL_|EPROTO$)/.test(errorCode(error));
-      reject(hasNoTls ? new NotMemberError("it does not offer TLS, as is the case before release 0.9.0") : error);
+      reject(hasNoTls ? new NotMemberError("it does not offer TLS") : error);
     });
   });
 }

@@ -23,7 +23,6 @@ const ruleSchema = v.object({
   address: v.string(),
   method: v.string(),
   options: v.array(v.string()),
-  members: v.optional(v.array(v.string())),
   except: v.exactOptional(v.array(v.string())),
 });
 const nodeSchema = v.object({ name: v.string(), agent: v.nullable(v.pipe(v.string(), v.url())), server: serverSchema });
@@ -39,16 +38,15 @@ const routeSchema = v.object({
   agents: v.pipe(v.array(v.pipe(v.string(), v.url())), v.nonEmpty()),
   authorities: v.optional(v.string()),
   trust: v.optional(trustSchema),
-  hasOldMembers: v.optional(v.boolean()),
   check: v.optional(
     v.object({
       id: v.number(),
       nodes: v.array(nodeSchema),
-      databases: v.optional(v.array(v.string())),
-      delayMs: v.optional(v.number()),
+      databases: v.array(v.string()),
+      delayMs: v.number(),
     }),
   ),
-  servers: v.optional(v.array(addressSchema)),
+  servers: v.array(addressSchema),
   node: v.optional(
     v.object({
       name: v.string(),

@@ -19,13 +19,13 @@ import { isUnable, unable } from "../../../../control/values/unable.js";
 import { LoginError } from "../../../../postgres/client/login-error.js";
 import { replaceFileDurably } from "../../../../storage/durable-file.js";
 import { requestCa, requestInvitation } from "../../../../transport/invitation.js";
-import type { Route, ServerAddress } from "../../state/route.js";
+import type { ServerAddress } from "../../state/route.js";
 import type { ClusterTrust } from "../../state/trust.js";
 import { type ControllerSettings, poolerPaths } from "../directory/files.js";
 import { writeProxySettings } from "../directory/haproxy-files.js";
 import { applyOptions, defaultProxySettings, type ProxyOptions, type ProxySettings } from "../directory/settings.js";
 import { findRoute, movedAgents, NoRouteError } from "../nodes/route-client.js";
-import { logIn, lookupCredentials, namesOfKey, register, servedRoles } from "./credentials.js";
+import { logIn, namesOfKey, register, servedRoles } from "./credentials.js";
 import { type GenerateOptions, readInputs, writeDirectory } from "./generate.js";
 import { type ProxyToken, parseProxyToken, readToken, refuseRoles } from "./token.js";
 
@@ -67,24 +67,25 @@ export async function runContainerPooler(options: ContainerOptions, terminal: Te
   const inputs = { ...given, ca: given.ca ?? ca };
   const controller = { port, key, agents, ca: inputs.ca, trust: access.trust };
   const { primary, trust } = await waitForCluster(() => findServer(controller), terminal);
-  writeDirectory(inputs, lookupCredentials({ ...access, trust }), { primary, agents, isReplaceable: true });
+  writeDirectory(inputs, { ...access, trust }, { primary, agents, isReplaceable: true });
   replaceFileDurably(poolerPaths(options.directory).local, local);
   if (proxy !== null) writeProxySettings(options.directory, proxy);
 }
 
-async function findPrimary(controller: ControllerSettings): Promise<Found & Pick<Route, "hasOldMembers">> {
-  const { primary, trust, hasOldMembers } = await findRoute(controller);
+async function findPrimary(controller: ControllerSettings): Promise<Found> {
+  const { primary, trust } = await findRoute(controller);
   if (primary === null) throw new Error("it has no primary");
-  return { primary, hasOldMembers, trust: controller.trust && (trust ?? controller.trust) };
+  return { primary, trust: controller.trust && (trust ?? controller.trust) };
 }
 
-/** Returns undefined if a member has proved that it runs a release before 0.9.0. @throws Error with the reason to wait */
-async function trustByJoinSecret({ peers, joinSecret }: Visitor): Promise<ClusterTrust | undefined> {
+/** @throws Error with the reason to wait */
+async function trustByJoinSecret({ peers, joinSecret }: Visitor): Promise<ClusterTrust> {
   const requests = peers.map(({ host, port }) => requestCa(`${bracketed(host)}:${port}`, joinSecret));
   const ca = await Promise.any(requests).catch(({ errors }: AggregateError) =>
     Promise.reject(new Error([...new Set(errors.map(describeError))].join("\n"))),
   );
-  return ca === null ? undefined : { ca, members: peers.map(({ name }) => name), coversServers: false };
+  if (ca === null) throw new Error("its nodes run a release before 0.9.0, and must be upgraded first");
+  return { ca, members: peers.map(({ name }) => name), coversServers: false };
 }
 
 /** @throws CliError */
@@ -98,7 +99,7 @@ function fromJoinSecret({ user, allUsers, directory }: ContainerOptions, ca: str
   const findServer = async (controller: ControllerSettings): Promise<Found> => {
     const known = await trustByJoinSecret(visitor);
     try {
-      const { primary, trust, hasOldMembers } = await findPrimary({ ...controller, trust: known });
+      const { primary, trust } = await findPrimary({ ...controller, trust: known });
       const login = {
         user: identity.role,
         password: identity.password,
@@ -108,7 +109,7 @@ function fromJoinSecret({ user, allUsers, directory }: ContainerOptions, ca: str
       const refusal = await logIn(primary, login);
       // The role need not have access to this database.
       if (refusal?.reason === "unreachable" || mayBeUnregistered(refusal)) throw refusal;
-      return { primary, trust: hasOldMembers ? undefined : trust };
+      return { primary, trust };
     } catch (error) {
       if (isRegistered || !mayBeUnregistered(error)) throw error;
     }

@@ -1,4 +1,4 @@
-/** Registers a pooler's key, and decides how the pooler learns its clients' passwords. */
+/** Registers a proxy's key and its lookup role. */
 
 import { randomBytes } from "node:crypto";
 import type { AgentClient } from "../../../../cli/client/agent-client.js";
@@ -7,15 +7,12 @@ import { withConnection } from "../../../../postgres/client/connection.js";
 import { formatConninfo } from "../../../../postgres/client/conninfo.js";
 import { LoginError } from "../../../../postgres/client/login-error.js";
 import { scramVerifier } from "../../../../postgres/client/scram.js";
-import { readFileIfThere } from "../../../../storage/durable-file.js";
-import type { Admission } from "../../agent/commands.js";
 import { poolerKeyDigest } from "../../http/routes.js";
 import { poolerKeyId, poolerRoleName } from "../../state/keys.js";
 import type { ServerAddress } from "../../state/route.js";
 import { ordinaryRoles } from "../../state/rules.js";
 import type { ClusterTrust } from "../../state/trust.js";
-import { copiesSecrets, lookupPassword, poolerPaths, userList } from "../directory/files.js";
-import { pgbouncerPid } from "../processes/pgbouncer.js";
+import { lookupPassword } from "../directory/files.js";
 
 export interface CredentialRequest {
   readonly directory: string;
@@ -29,10 +26,8 @@ export interface CredentialRequest {
 
 export interface Credentials {
   readonly key: string;
-  /** Null if the pooler has to work with copies of the secrets for now. */
-  readonly lookupRole: string | null;
-  readonly userList: string;
-  readonly warnings: readonly string[];
+  /** The lookup role's. */
+  readonly password: string;
   /** Absent if the cluster cannot offer it. */
   readonly trust?: ClusterTrust | undefined;
 }
@@ -59,62 +54,40 @@ export function servedRoles(named: readonly string[], allUsers = false): string[
   return allUsers ? [...named, ordinaryRoles] : [...named];
 }
 
-export async function obtainCredentials(agent: AgentClient, request: CredentialRequest): Promise<Credentials> {
-  const users = request.users.length === 0 ? [ordinaryRoles] : request.users;
-  const canCopy = !users.includes(ordinaryRoles);
-  const config = readFileIfThere(poolerPaths(request.directory).config);
-  const hasCopies = config !== null && copiesSecrets(config);
-  if (hasCopies && !canCopy) {
-    const message = "a pooler with copies of the passwords cannot serve all roles";
-    throw new CliError("bad-usage", message, "Name its roles with --user, or use a new directory.");
-  }
+/** @throws CliError */
+export async function obtainCredentials(
+  agent: AgentClient,
+  request: CredentialRequest,
+): Promise<Credentials & { readonly warnings: readonly string[] }> {
+  const users = request.users.length === 0 ? [ordinaryRoles] : [...request.users];
+  const isNew = request.key === undefined;
   const key = request.key ?? randomBytes(32).toString("hex");
   const { digest, role } = namesOfKey(key);
-  const password = lookupPassword(request.directory, role) ?? randomBytes(32).toString("hex");
-  const withCopies = async (why: string): Promise<Credentials> => ({
-    key,
-    lookupRole: null,
-    userList: userList(await agent.call("configurePooler", { digest, users: [...users] })),
-    warnings: [`this pooler uses copies of the passwords, and ignores later changes to the roles. ${why}`],
-  });
-
-  let admission: Admission;
-  try {
-    const args = { digest, users: [...users], verifier: scramVerifier(password), isNew: request.key === undefined };
-    admission = await agent.call("admitPooler", args);
-  } catch (error) {
-    const code = error instanceof CliError ? error.code : "";
-    if (code === "revoked-key" && request.key !== undefined)
-      return obtainCredentials(agent, { ...request, key: undefined });
-    if ((code !== "old-member" && code !== "unknown-command") || (config !== null && !hasCopies) || !canCopy)
-      throw error;
-    return withCopies("Upgrade and restart every node, and then run this command again.");
-  }
+  const saved = lookupPassword(request.directory, role);
+  const password = saved ?? randomBytes(32).toString("hex");
+  const admission = await agent
+    .call("admitPooler", { digest, users, verifier: scramVerifier(password), isNew })
+    .catch((error: unknown) => {
+      if (isNew || !(error instanceof CliError) || error.code !== "revoked-key") throw error;
+    });
+  if (admission === undefined) return obtainCredentials(agent, { ...request, key: undefined });
   const failure = admission.hasManagedRules ? await generateRules(agent) : null;
   // A new cluster has no rule for any application yet, so a refusal would say nothing.
-  const isNewCluster = !canCopy && admission.databases.every((name) => ["postgres", "template1"].includes(name));
+  const isNewCluster =
+    isNew && users.includes(ordinaryRoles) && admission.databases.every((name) => /^(postgres|template1)$/.test(name));
   const refusal = isNewCluster ? null : await tryLookupLogin(request, role, password, admission.databases);
-  // If no rule names the users yet, "config allow" will admit the lookup role with them.
-  const isLeftOut = canCopy && config === null && (admission.hasOtherRules || failure !== null);
-  if ((hasCopies || isLeftOut) && refusal !== null)
-    return withCopies(`${refusal}\nThen stop the pooler, and run this command again.`);
-  // PgBouncer never runs auth_query for a role that was once in its auth_file, even after a reload has removed it.
-  if (hasCopies && pgbouncerPid(request.directory) > 0)
-    return withCopies("Stop the pooler, run this command again, and start it.");
+  // A directory with copies of the passwords has working clients, which a lookup role that cannot log in would lock out.
+  if (refusal !== null && !isNew && saved === null)
+    throw new CliError(
+      "bad-pooler",
+      "the proxy cannot use its lookup role yet",
+      `${refusal}\nThen repeat this command.`,
+    );
   const warnings = [
     ...[failure, refusal].filter((problem) => problem !== null),
     ...admission.superusers.map((name) => `role "${name}" is a superuser, and this pooler can read its SCRAM secret`),
   ];
-  return { ...lookupCredentials({ key, password, trust: admission.trust }), warnings };
-}
-
-export function lookupCredentials({
-  key,
-  password,
-  trust,
-}: Pick<Credentials, "key" | "trust"> & { readonly password: string }): Credentials {
-  const lookupRole = namesOfKey(key).role;
-  return { key, lookupRole, userList: userList([{ name: lookupRole, secret: password }]), warnings: [], trust };
+  return { key, password, trust: admission.trust, warnings };
 }
 
 /** Registers a new key, for poolers on other hosts. Returns `Admission.trust`. */

@@ -22,7 +22,7 @@ import { listenAddress, type ProxySettings, readProxySettings } from "../directo
 import { type Verification, verificationOf } from "../directory/trust-files.js";
 import { agentHost, findRoute, movedAgents, type NoRouteError, noAnswerHint } from "../nodes/route-client.js";
 import { proxyServices, writeUnits } from "../processes/services.js";
-import { lookupCredentials, namesOfKey } from "./credentials.js";
+import { namesOfKey } from "./credentials.js";
 import { type GenerateOptions, readInputs, registerOnNode, writeDirectory } from "./generate.js";
 import type { ProxyToken } from "./token.js";
 
@@ -61,7 +61,9 @@ export async function writeProxyDirectory(request: DirectoryRequest): Promise<Wr
     : await registerOnNode(await findAgent(request.flags), optionsOf(request), settings.user);
   const { key } = credentials;
   const warnings = [...credentials.warnings, ...checkContainers(settings, agents)];
-  const pending = withRestarts(leftOver, readProxySettings(directory), settings, key !== inputs.before?.key);
+  // PgBouncer never runs auth_query for a role that was once in its auth_file, so copies of the passwords outlast a reload.
+  const hasNewKey = key !== inputs.before?.key || lookupPassword(directory, namesOfKey(key).role) === null;
+  const pending = withRestarts(leftOver, readProxySettings(directory), settings, hasNewKey);
   // Its open sessions would stay on a former node that has the name of a new one.
   if (request.isMove) pending.haproxy = "restart";
   // After an interruption, the next run cannot tell which files have changed. No proxy has read a new directory yet.
@@ -95,14 +97,14 @@ async function fromToken(request: DirectoryRequest) {
   if (token === null)
     throw new CliError("no-pooler", `"${request.directory}" has lost its credentials`, "Add --token-file.");
   const { nodeAddress } = request.flags;
-  // A token that is given again may be older or newer than the saved addresses.
+  // A token that is given again may predate the saved addresses, or follow them.
   const known = [...new Set([...token.agents, ...(request.token?.agents ?? [])])];
   const agents = nodeAddress === undefined ? known : movedAgents(known, nodeAddress);
   const given = readInputs(optionsOf(request));
   const inputs = { ...given, ca: request.flags.cacert === undefined ? (token.ca ?? given.ca) : given.ca };
   // A booting host may not reach the cluster yet. Working credentials and addresses give way only to tested ones.
   const mayWait = request.token !== null && (inputs.before === null || token === saved) && nodeAddress === undefined;
-  // The token of an earlier release does not take a proxy back to plain HTTP, unless the proxy moves to another cluster.
+  // A token without a CA does not take a proxy back to plain HTTP, unless the proxy moves to another cluster.
   const trust = token.trust ?? request.token?.trust ?? (request.isMove ? undefined : given.before?.trust);
   const controller = { port: request.settings.pooledPort, key: token.key, agents, ca: inputs.ca, trust };
   const found = await findRoute(controller).catch(({ isRefused, message }: NoRouteError) => {
@@ -110,7 +112,7 @@ async function fromToken(request: DirectoryRequest) {
     throw new CliError("no-answer", message, noAnswerHint(), exitCodes.failed);
   });
   // The CA may have been rotated since the token was made.
-  const credentials = lookupCredentials({ ...token, trust: trust && (found.trust ?? trust) });
+  const credentials = { ...token, trust: trust && (found.trust ?? trust), warnings: [] };
   return { inputs, credentials, primary: found.primary, agents: [...found.agents] };
 }
 

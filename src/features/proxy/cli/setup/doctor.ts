@@ -69,6 +69,7 @@ async function findProblems(
     id: 0,
     nodes: [{ name: primary.name, agent: null, server: primary }],
     databases: [settings.login?.dbname ?? "postgres"],
+    delayMs: 0,
   };
   return (await new Checker(directory, controller.port, async () => undefined).check(request, routes.primaryAccess))
     .problems;

@@ -8,14 +8,13 @@ import { type AgentClient, readInformedView } from "../../../../cli/client/agent
 import { CliError, describeError, exitCodes } from "../../../../cli/errors.js";
 import type { Terminal } from "../../../../cli/output/terminal.js";
 import { pooledLimits } from "../../../../cli/routing/pooled-limits.js";
-import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
+import { replaceFileDurably } from "../../../../storage/durable-file.js";
 import { readTextSync } from "../../../../storage/limited-read.js";
 import { alternativeNames, loopbackHosts } from "../../../../transport/pki.js";
 import type { ServerAddress } from "../../state/route.js";
 import {
   type ControllerSettings,
   checkLayout,
-  copiesSecrets,
   emptyLocalIni,
   noPrimaryIni,
   type PoolerLayout,
@@ -72,7 +71,7 @@ export function readInputs(options: InputOptions, leaseMs = assumedLeaseMs) {
 
 export function writeDirectory(
   { layout, serverCa, tls, before, sources, ca }: Inputs,
-  { key, lookupRole, userList, trust: offered }: Credentials,
+  { key, password, trust: offered }: Credentials,
   {
     primary,
     ...controller
@@ -83,7 +82,8 @@ export function writeDirectory(
   // A pooler that has verified its cluster never goes back to plain HTTP.
   const trust = offered ?? (key === before?.key ? before.trust : undefined);
   replaceFileDurably(paths.controller, JSON.stringify({ port: layout.port, key, ...controller, ca, trust }));
-  replaceFileDurably(paths.users, userList);
+  const lookupRole = namesOfKey(key).role;
+  replaceFileDurably(paths.users, `"${lookupRole}" "${password}"\n`);
   if (tls !== null) {
     replaceFileDurably(paths.key, tls.key);
     replaceFileDurably(paths.cert, tls.cert, 0o644);
@@ -123,26 +123,24 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
     throw new CliError("bad-usage", "PgBouncer cannot run as root", hint);
   }
   requireOwnDirectory(directory);
-  const hadCopies = copiesSecrets(readFileIfThere(poolerPaths(directory).config) ?? "");
   const { inputs, credentials, primary, agents } = await registerOnNode(agent, options, users);
   const { before, layout } = inputs;
-  const { key, lookupRole, warnings } = credentials;
+  const { key, warnings } = credentials;
   writeDirectory(inputs, credentials, { primary, agents });
   const { pgbouncer, controller } = proxyServices(directory, port, userInfo().username, false);
   writeUnits(directory, [pgbouncer, controller]);
 
   const served = allUsers ? ["all ordinary roles", ...named] : named;
   terminal.print(`wrote ${directory} for ${served.join(", ")} (pooler key ${namesOfKey(key).id})`);
-  if (lookupRole !== null)
-    terminal.print(
-      `If no rule admits these roles from the pooler's host yet, add one with "pg_replica config allow". It also admits ${lookupRole}.`,
-    );
+  terminal.print(
+    `If no rule admits these roles from the pooler's host yet, add one with "pg_replica config allow". It also admits ${namesOfKey(key).role}.`,
+  );
   if (layout.poolMode === "transaction")
     terminal.print(pooledLimits(pgbouncerVersion(findProgram("pgbouncer")), 'see "pg_replica uri"').join("\n"));
   if (!layout.clientRules && layout.bind !== "127.0.0.1")
     terminal.print("The pooler accepts clients from any address. To apply pg_hba.conf to them, add --client-rules.");
   for (const warning of warnings) terminal.note(`warning: ${warning}`);
-  const verb = key !== before?.key || (hadCopies && lookupRole !== null) ? "restart" : "reload";
+  const verb = key !== before?.key ? "restart" : "reload";
   terminal.print(
     before?.port === port
       ? `To apply it, run as root:\n  systemctl ${verb} ${unitName(port)}`

@@ -3,8 +3,7 @@
 import { abbreviate } from "../../../../control/config/diff.js";
 import type { NodeView } from "../../../../control/view/node-view.js";
 
-export const whenPlainEnds =
-  'A proxy changes to TLS by itself once it and all nodes run 0.9.0 or later, and the nodes use TLS ("pg_replica secure").';
+export const whenPlainEnds = 'A proxy changes to TLS by itself once the nodes use TLS ("pg_replica secure").';
 
 export function describePlainProxies(names: readonly string[]): string {
   const subject = names.length === 1 ? `Proxy ${names[0]} follows` : `Proxies ${abbreviate(names)} follow`;

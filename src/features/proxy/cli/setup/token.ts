@@ -21,7 +21,7 @@ const tokenSchema = v.object({
   agents: v.pipe(v.array(v.pipe(v.string(), v.url())), v.nonEmpty()),
   ca: v.optional(v.string()),
   login: v.optional(loginSchema),
-  /** Absent if the cluster had no TLS, or a member of a release before 0.9.0. */
+  /** Absent if the cluster had no TLS. */
   trust: v.optional(trustSchema),
 });
 export type ProxyToken = v.InferOutput<typeof tokenSchema>;
@@ -84,7 +84,7 @@ export function refuseRoles({ user, allUsers }: ProxyOptions): void {
 }
 
 /**
- * Tokens of every release name their cluster's nodes, and the controller keeps its own list current. One common address is not
+ * A token names its cluster's nodes, and the controller keeps its own list current. One common address is not
  * enough, because a lost node's address may have passed to another cluster.
  */
 export function isSameCluster(token: Pick<ProxyToken, "key" | "agents">, saved: typeof token): boolean {
