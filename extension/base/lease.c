@@ -46,6 +46,7 @@ typedef struct PgReplicaShared
 	pg_atomic_uint64 version;	/* odd while token is being changed */
 	pg_atomic_uint64 term;
 	pg_atomic_uint64 index;
+	pg_atomic_uint32 mode;		/* the cluster's, as of the last renewal */
 	pg_atomic_uint32 allows_repair; /* repair.c; cleared when the lease is opened, expired or replaced */
 	pg_atomic_uint32 startup_generation;	/* the last pg_replica.reload_generation that the startup process has read */
 	pg_atomic_uint32 marker_database;	/* marker_guard.c */
@@ -93,6 +94,7 @@ pg_replica_lease_attach(void)
 		pg_atomic_init_u64(&shared->version, 0);
 		pg_atomic_init_u64(&shared->term, 0);
 		pg_atomic_init_u64(&shared->index, 0);
+		pg_atomic_init_u32(&shared->mode, (uint32) MODE_UNKNOWN);
 		pg_atomic_init_u32(&shared->allows_repair, 0);
 		pg_atomic_init_u32(&shared->startup_generation, 0);
 		pg_atomic_init_u64(&shared->promise, (uint64) Max(pg_replica_required_standbys, 0));
@@ -450,6 +452,20 @@ uint64
 pg_replica_published_promise(void)
 {
 	return shared != NULL ? pg_atomic_read_u64(&shared->promise) : 0;
+}
+
+void
+pg_replica_publish_mode(int mode)
+{
+	pg_atomic_write_u32(&shared->mode, (uint32) mode);
+}
+
+int
+pg_replica_cluster_mode(void)
+{
+	int			mode = shared != NULL ? (int) pg_atomic_read_u32(&shared->mode) : MODE_UNKNOWN;
+
+	return mode != MODE_UNKNOWN ? mode : pg_replica_synchronous;
 }
 
 void

@@ -75,6 +75,11 @@ extern int	pg_replica_acknowledged_generation(void);
 extern void pg_replica_publish_promise(int required_standbys);
 extern uint64 pg_replica_published_promise(void);
 
+/* The cluster's mode, which each renewal names. Until then, this server's own pg_replica.synchronous stands in for it. */
+#define MODE_UNKNOWN (-1)
+extern void pg_replica_publish_mode(int mode);
+extern int	pg_replica_cluster_mode(void);
+
 /* Where the last commit since the server's start ends, for the lag limit. The position only advances. */
 extern void pg_replica_note_commit(XLogRecPtr end);
 extern XLogRecPtr pg_replica_last_commit(void);

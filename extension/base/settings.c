@@ -11,7 +11,7 @@
 #include "base/settings.h"
 
 bool		pg_replica_enabled = true;
-int			pg_replica_synchronous = SYNCHRONOUS_ASYNC;
+int			pg_replica_synchronous = SYNCHRONOUS_QUORUM;
 char	   *pg_replica_replication_user = NULL;
 char	   *pg_replica_state_dir = NULL;
 int			pg_replica_lease_wait_ms = 10000;

@@ -637,10 +637,10 @@ define_failover(void)
 {
 	DefineCustomEnumVariable("pg_replica.synchronous",
 							 "Whether a commit waits for a quorum of standbys.",
-							 "async: the lowest latency; a failover may lose the last commits (see "
-							 "pg_replica.maximum_lag_time_on_failover). quorum: no acknowledged commit is lost. The primary's "
-							 "value applies to the cluster, which returns to async only when no member is set to quorum.",
-							 &pg_replica_synchronous, SYNCHRONOUS_ASYNC, synchronous_options,
+							 "quorum: no acknowledged commit is lost. async: the lowest latency; a failover may lose the last "
+							 "commits (see pg_replica.maximum_lag_time_on_failover). The cluster has one mode, which "
+							 "pg_replica.status() shows; change it with pg_replica config set.",
+							 &pg_replica_synchronous, SYNCHRONOUS_QUORUM, synchronous_options,
 							 PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.failover_timeout_ms",
 							"How long the primary may acknowledge commits without hearing from a majority.",

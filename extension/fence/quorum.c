@@ -13,13 +13,13 @@
 #include "fence/quorum.h"
 
 /*
- * Returns true if quorum mode is configured, or is still in force for the cluster. Also consults the published promise,
+ * Returns true if the cluster is in quorum mode, or this server still waits for standbys. Also consults the published promise,
  * because a long statement may have started before this session could reload.
  */
 bool
 pg_replica_in_quorum_mode(void)
 {
-	return pg_replica_synchronous == SYNCHRONOUS_QUORUM || pg_replica_required_standbys > 0 ||
+	return pg_replica_cluster_mode() == SYNCHRONOUS_QUORUM || pg_replica_required_standbys > 0 ||
 		(uint32) pg_replica_published_promise() > 0;
 }
 

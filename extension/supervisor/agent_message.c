@@ -242,7 +242,11 @@ read_message(Jsonb *object, AgentMessage *message)
 		message->type = AGENT_OPEN;
 	else
 	{
+		char	   *mode = text_field(object, "mode");
+
 		message->type = AGENT_RENEW;
+		message->mode = mode == NULL ? MODE_UNKNOWN :
+			strcmp(mode, "async") == 0 ? SYNCHRONOUS_ASYNC : SYNCHRONOUS_QUORUM;
 		return strcmp(type, "renew") == 0 && uint64_text_field(object, "stampNs", &message->stamp_ns) &&
 			number_field(object, "durationMs", &message->duration_ms);
 	}
@@ -359,6 +363,7 @@ agent_message_config(const char *marker_key)
 	json_append_number(&json, "httpPort", pg_replica_http_port);
 	json_append_flag(&json, "bootstrap", pg_replica_bootstrap);
 	json_append_text(&json, "synchronous", pg_replica_synchronous_name());
+	json_append_flag(&json, "isModeSet", pg_replica_is_set("pg_replica.synchronous"));
 	json_append_number(&json, "failoverTimeoutMs", pg_replica_failover_timeout_ms);
 	json_append_text(&json, "advertiseDsn", pg_replica_advertise_dsn);
 	json_append_text(&json, "replicationUser", pg_replica_replication_user);

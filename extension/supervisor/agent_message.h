@@ -35,6 +35,7 @@ typedef struct AgentMessage
 	PgReplicaToken token;
 	uint64		stamp_ns;
 	int64		duration_ms;
+	int			mode;			/* of a renewal: the cluster's mode, or MODE_UNKNOWN */
 	int			level;			/* log messages only: an elevel below ERROR */
 	char	   *text;			/* log messages only */
 	bool		immediate;		/* of a stop */

@@ -340,6 +340,7 @@ handle_message(Supervisor *supervisor, const AgentMessage *message, const PgRepl
 			grant_token(supervisor, message);
 			break;
 		case AGENT_RENEW:
+			pg_replica_publish_mode(message->mode);
 			renew(supervisor, message);
 			break;
 		case AGENT_OPEN:

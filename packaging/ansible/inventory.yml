@@ -23,8 +23,7 @@ pg_replica_nodes:
     pg_replica_config:
       postgresql:
         parameters:
-          # With "quorum", a failover loses no acknowledged commit.
-          pg_replica.synchronous: async
+          work_mem: 8MB
         pg_hba:
           - hostssl app app 10.77.0.0/24 scram-sha-256
 

@@ -29,7 +29,7 @@ auth:
 # A ConfigMap of .sql and .sh files, which run once in the new database, as the superuser.
 initScriptsConfigMap: ""
 
-# Server parameters, such as "work_mem: 64MB" or "pg_replica.synchronous: quorum". A change replaces the pods in turn.
+# Server parameters, such as "work_mem: 64MB" or "max_connections: 200". A change replaces the pods in turn.
 parameters: {}
 
 persistence:

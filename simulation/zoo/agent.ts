@@ -160,7 +160,10 @@ export const agent: readonly Mutant[] = [
     "4.2",
     "The lease counts from the confirmation instead of the request.",
     "src/agent/server/lease.js",
-    { ".renew(token, stampNs, leaseMs)": ".stamp().then((now) => this.#options.link.renew(token, now, leaseMs))" },
+    {
+      ".renew(token, stampNs, leaseMs, this.#options.state().durability.mode)":
+        ".stamp().then((now) => this.#options.link.renew(token, now, leaseMs))",
+    },
     { ...isolated, supervisorMeanMs: 250 },
   ),
   bug(
@@ -168,7 +171,7 @@ export const agent: readonly Mutant[] = [
     "4.1",
     "The holder extends its lease for longer than the leader waits.",
     "src/agent/server/lease.js",
-    { ".renew(token, stampNs, leaseMs)": ".renew(token, stampNs, 2 * leaseMs)" },
+    { ".renew(token, stampNs, leaseMs,": ".renew(token, stampNs, 2 * leaseMs," },
     isolated,
   ),
   bug(

@@ -1,4 +1,5 @@
 /** What the agent asks of the supervisor. See docs/internals/supervisor-protocol.md. */
+import type { Mode } from "../control/durability/mode.js";
 import type { LogicalStreams, Successors } from "../control/server/successors.js";
 import type { Token } from "../control/values/token.js";
 import type { SharedStatus } from "../postgres/access/worker-access.js";
@@ -20,7 +21,8 @@ export interface Link {
   stamp(): Promise<string>;
   /** Installs a newer token with the lease expired and writes disabled. Returns the resulting lease. */
   token(token: Token): Promise<SharedLease>;
-  renew(token: Token, stampNs: string, durationMs: number): Promise<SharedLease>;
+  /** `mode` is the cluster's, which overrides the server's own setting. */
+  renew(token: Token, stampNs: string, durationMs: number, mode: Mode): Promise<SharedLease>;
   open(token: Token): Promise<SharedLease>;
   expire(): Promise<SharedLease>;
   /** Returns the replay position, even if the server rejects connections. */

@@ -214,7 +214,7 @@ export function buildView(sources: ViewSources): NodeView {
     },
     leader: raft.leader === 0 ? null : nameOf(raft.leader),
     primary: holderName(state),
-    ...standbyClusterView(state, config.synchronous),
+    ...standbyClusterView(state),
     token: state.current,
     phase: state.phase.kind,
     ...durabilityView(state),
@@ -261,8 +261,9 @@ function isDiverged({ state, lineage, tracking }: ViewSources, { token, replayLs
 }
 
 function durabilityView({ durability }: ControlState): Pick<NodeView, "synchronous" | "awaitsQuorumMode" | "syncSet"> {
-  const { mode, inForce, members, acks } = durability;
-  if (inForce !== null) return { synchronous: "quorum", syncSet: { members, acks } };
+  const { mode, inForce, members, acks, target } = durability;
+  const syncSet = { members, acks, ...(target && { isChanging: true }) };
+  if (inForce !== null) return { synchronous: "quorum", syncSet };
   return { synchronous: "async", ...(mode === "quorum" && { awaitsQuorumMode: true }) };
 }
 

@@ -38,7 +38,9 @@ function operate(cluster: Cluster, agent: AgentProcess): void {
   else if (dice < 0.35) toggleTag(cluster, agent);
   else if (dice < 0.55 && knobs.changesMode) {
     const synchronous = random.chance(0.6) ? "quorum" : "async";
-    for (const one of processes) one?.reload({ synchronous });
+    const isModeSet = synchronous === "async" || random.chance(0.5);
+    // An operator may forget a node.
+    for (const one of processes) if (random.chance(0.9)) one?.reload({ synchronous, isModeSet });
   } else if (dice < 0.7) agent.command("failover", { target: target?.name, planned: true });
   // The command line asks for a failover, whereas the SQL function leaves the choice to the agent.
   else if (dice < 0.78)

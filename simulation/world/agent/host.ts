@@ -206,6 +206,7 @@ export class AgentHost extends Server<HostCluster> {
       logLevel: "info",
       advertiseDsn: `host=n${id}`,
       synchronous: quorum ? "quorum" : "async",
+      isModeSet: !quorum,
       failoverTimeoutMs: cluster.world.knobs.leaseMs,
       failoverDelayMs: knobs.failoverDelayMs,
       unresponsiveTimeoutMs: knobs.unresponsiveTimeoutMs,

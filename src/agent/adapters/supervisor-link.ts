@@ -8,6 +8,7 @@ import { StringDecoder } from "node:string_decoder";
 import * as v from "valibot";
 import { type AgentConfig, assumedSettings } from "../../control/config/agent-config.js";
 import { mapHooks } from "../../control/config/hooks.js";
+import type { Mode } from "../../control/durability/mode.js";
 import type { LogicalStreams, Successors } from "../../control/server/successors.js";
 import { effectiveTags } from "../../control/state/queries.js";
 import { checkTags, knownTags } from "../../control/state/tags.js";
@@ -45,6 +46,7 @@ export const configSchema = v.object({
   httpPort: v.number(),
   bootstrap: v.boolean(),
   synchronous: v.picklist(["async", "quorum"]),
+  isModeSet: v.exactOptional(v.boolean()),
   failoverTimeoutMs: v.number(),
   advertiseDsn: v.string(),
   replicationUser: v.optional(v.string(), assumedSettings.replicationUser),
@@ -190,8 +192,9 @@ export class SupervisorLink implements Link {
     return this.#request<SharedLease>((id) => ({ type: "token", id, token: formatToken(token) }));
   }
 
-  renew(token: Token, stampNs: string, durationMs: number): Promise<SharedLease> {
-    return this.#request<SharedLease>((id) => ({ type: "renew", id, token: formatToken(token), stampNs, durationMs }));
+  renew(token: Token, stampNs: string, durationMs: number, mode: Mode): Promise<SharedLease> {
+    const renewal = { token: formatToken(token), stampNs, durationMs, mode };
+    return this.#request<SharedLease>((id) => ({ type: "renew", id, ...renewal }));
   }
 
   open(token: Token): Promise<SharedLease> {

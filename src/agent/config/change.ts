@@ -4,6 +4,7 @@ import { withAdmission } from "../../control/config/allow.js";
 import { rolledBack } from "../../control/config/credentials.js";
 import { type Difference, diffDocuments, summarize } from "../../control/config/diff.js";
 import { ConfigError, type Path, parseDocument, patchDocument } from "../../control/config/input.js";
+import { modeWarnings, withKeptMode } from "../../control/config/mode-change.js";
 import { declaredSettings } from "../../control/config/parameters.js";
 import { policyProblems } from "../../control/config/policy-problems.js";
 import { managesFiles, revisionsOf } from "../../control/config/revisions.js";
@@ -58,8 +59,9 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
     }
     const written = await withInherited(context, config, request);
     const given = request.document === undefined ? written : withFeatureSettings(context, written);
-    const requested = generated.reduce((next, { update }) => (update ? parseDocument(update(next)) : next), given);
     const isRollback = request.rollback !== undefined;
+    const kept = request.patch === undefined ? withKeptMode(config?.document ?? {}, given, isRollback) : given;
+    const requested = generated.reduce((next, { update }) => (update ? parseDocument(update(next)) : next), kept);
     const document = isRollback ? parseDocument(rolledBack(requested, config?.document ?? {})) : requested;
     const differences = diffDocuments(config?.document ?? {}, document);
     refuseImpossiblePolicy(context, document, differences);
@@ -68,6 +70,7 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
     for (const { path } of diffDocuments(requested, document)) {
       warnings.push(`${path} is not rolled back, because that could restore a revoked credential`);
     }
+    warnings.push(...modeWarnings(state().durability.mode, config?.document ?? {}, document));
     warnings.push(...generated.flatMap((section) => section.warnings?.(differences) ?? []));
     const result = { changed: differences.length > 0, version: base, differences, warnings, nodes: [] };
     if (request.dry_run) return result;

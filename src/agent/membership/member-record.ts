@@ -141,14 +141,15 @@ export class MemberKeeper {
   #keepMode(): void {
     const { changed, driver, identity, gossip, log } = this.#options;
     const selfId = identity.meta.raftId;
-    const declared = declaredSettings(driver.state.config?.document).mode;
-    const configured = declared ?? this.#options.config().synchronous;
-    if (driver.state.durability.mode === configured) changed.takenOver("synchronous");
-    const isChanged = declared !== undefined || changed.has("synchronous");
-    const input = { state: driver.state, selfId, configured, isChanged, gossip, now: this.#options.clock.now() };
+    const { state } = driver;
+    const { synchronous: configured, isModeSet: isSet = false } = this.#options.config();
+    const declared = declaredSettings(state.config?.document).mode;
+    if (state.durability.mode === (declared ?? configured)) changed.takenOver("synchronous");
+    const isChanged = changed.has("synchronous");
+    const input = { state, selfId, configured, isSet, isChanged, gossip, now: this.#options.clock.now() };
     const mode = wantedMode(input);
     if (mode !== null) this.#submit({ type: "durabilityMode", mode });
-    const disagreement = mode === null ? modeDisagreement(input) : null;
+    const disagreement = modeDisagreement(input);
     if (disagreement !== null && disagreement !== this.#logged) log.warning(disagreement);
     this.#logged = disagreement;
   }

@@ -212,7 +212,7 @@ export class LeaseKeeper {
     this.#holder.extends(stampNs, leaseMs);
     this.#extended = { atMs: this.#confirmedAtMs, byMs: longestLeaseMs(this.#options.state()) };
     this.#options.link
-      .renew(token, stampNs, leaseMs)
+      .renew(token, stampNs, leaseMs, this.#options.state().durability.mode)
       .then((shared) => {
         if (BigInt(shared.deadlineNs) <= BigInt(stampNs) + BigInt(leaseMs) * 1_000_000n)
           this.#holder.markAsLongestExtension(stampNs);

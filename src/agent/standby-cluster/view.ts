@@ -1,7 +1,5 @@
 /** Describes a standby cluster to users and to other clusters. Neither form includes a connection string or a command. */
 
-import { declaredSettings } from "../../control/config/parameters.js";
-import type { Mode } from "../../control/durability/mode.js";
 import type { OfferReport } from "../../control/standby-cluster/offer.js";
 import { whyNoSwap } from "../../control/standby-cluster/outlook.js";
 import type { ClusterRole } from "../../control/standby-cluster/upstream.js";
@@ -13,10 +11,7 @@ import { standbyLeaderOf } from "../../control/view/progress.js";
 import { expandHosts } from "../../postgres/client/conninfo.js";
 import { serverName } from "../../postgres/standby-cluster/remote.js";
 
-export function standbyClusterView(
-  state: ControlState,
-  ownMode: Mode = "async",
-): Partial<Pick<NodeView, "standbyCluster" | "primary">> {
+export function standbyClusterView(state: ControlState): Partial<Pick<NodeView, "standbyCluster" | "primary">> {
   if (state.standby === undefined) return {};
   const { leader, upstream, handedOver = null } = state.standby;
   return {
@@ -27,7 +22,7 @@ export function standbyClusterView(
       slot: upstream.dsn === null ? null : upstream.slot,
       readsArchive: upstream.restoreCommand !== null,
       handedOver,
-      wantsQuorum: [declaredSettings(state.config?.document).mode ?? ownMode, state.durability.mode].includes("quorum"),
+      wantsQuorum: state.durability.mode === "quorum",
     },
   };
 }

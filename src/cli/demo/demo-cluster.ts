@@ -374,7 +374,7 @@ export class DemoCluster {
     return found;
   }
 
-  /** Waits until one node is primary, all others stream from it, and all vote. */
+  /** Waits until one node is primary, all others stream from it, and all vote and can take over. */
   async waitForHealthy(
     deadlineMs = startDeadlineMs,
     among: readonly string[] = this.nodes.map(({ name }) => name),
@@ -393,7 +393,7 @@ export class DemoCluster {
           if (node !== primary && !quorum) problems.push("it has not heard from a majority");
           if (problems.length > 0) return `seen from ${node.name}: ${problems.join("; ")}`;
         }
-        return true;
+        return whySetIsIncomplete(first, among) ?? true;
       },
       deadlineMs,
     );
@@ -565,6 +565,16 @@ function unhealthy(name: string, members: readonly MemberView[], primary: string
     (member.role === "standby" && member.state === "streaming");
   const votes = member.raftRole === "voter" || member.raftRole === "leader";
   return works && votes ? [] : [`${name} is ${member.role}, ${member.state}, ${member.raftRole}`];
+}
+
+/** In quorum mode, a standby can take over only after it has entered the synchronous set. */
+function whySetIsIncomplete({ members, syncSet, awaitsQuorumMode }: NodeView, among: readonly string[]): string | null {
+  if (awaitsQuorumMode || syncSet?.isChanging) return "the synchronous set is changing";
+  const outside = among
+    .flatMap((name) => members.findLast((member) => member.name === name) ?? [])
+    .filter(({ role, tags, maintenance }) => role === "standby" && !tags.nosync && !tags.nofailover && !maintenance)
+    .find(({ id }) => syncSet?.members.includes(id) === false);
+  return outside === undefined ? null : `${outside.name} is not in the synchronous set`;
 }
 
 function installedProgram(bindir: string): string[] {

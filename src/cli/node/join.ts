@@ -339,7 +339,7 @@ async function formatState(flags: JoinFlags, info: ClusterInfo, clonedUnder: str
 
 /** Whether every node is likely to need the setting, unlike a node's name, files and ports. */
 function isForEachNode(setting: string): boolean {
-  return !/^(?:pg_replica\.|primary_|synchronous_standby_names$)/.test(setting) || setting === "pg_replica.synchronous";
+  return !/^(?:pg_replica\.|primary_|synchronous_standby_names$)/.test(setting);
 }
 
 async function askCluster(flags: JoinFlags): Promise<ClusterInfo> {

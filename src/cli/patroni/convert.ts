@@ -213,6 +213,10 @@ function failoverSettings(dynamic: Entry, notes: string[]): Values {
   if (parsed(dynamic.at("synchronous_mode"), (text) => /^quorum$/i.test(text) || parseBoolean(text))) {
     settings["pg_replica.synchronous"] = "quorum";
     notes.push("synchronous_mode became quorum mode. Without a witness, it behaves like synchronous_mode_strict.");
+  } else {
+    notes.push(
+      "Commits will wait for a standby, because quorum mode is the default. To keep Patroni's asynchronous mode, set pg_replica.synchronous = async.",
+    );
   }
   return settings;
 }

@@ -18,6 +18,8 @@ export interface AgentConfig extends HookCommands {
   readonly httpPort: number;
   readonly bootstrap: boolean;
   readonly synchronous: "async" | "quorum";
+  /** True if `synchronous` is more than the default. Absent with the library of 0.9.0, whose default is `async`. */
+  readonly isModeSet?: boolean;
   readonly failoverTimeoutMs: Millis;
   readonly failoverDelayMs: Millis;
   readonly leaseWaitMs: Millis;

@@ -22,7 +22,7 @@ const forced: ReadonlyMap<string, boolean> = new Map([
 ]);
 
 const leaseParameter = "pg_replica.failover_timeout_ms";
-const modeParameter = "pg_replica.synchronous";
+export const modeParameter = "pg_replica.synchronous";
 const ownWorkers = 3;
 
 export function isReserved(name: string): boolean {

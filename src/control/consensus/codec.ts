@@ -315,6 +315,7 @@ const phases: { readonly [K in Phase["kind"]]: c.Check<Phase> } = {
 
 const durability = c.object<Durability>({
   mode,
+  isChosen: c.optional(c.boolean),
   version: counter,
   members: c.list(nodeId),
   acks: counter,

@@ -1,13 +1,14 @@
 /**
- * Derives the cluster's committed durability mode from each node's `pg_replica.synchronous`. The primary's value
- * applies. Quorum mode ends only when the setting is changed on the primary and no other node requests it, so that a
- * failover to a node with a different setting cannot end it.
+ * Decides when the cluster's durability mode changes. The cluster configuration decides if it names a mode. Otherwise only the
+ * primary's `pg_replica.synchronous` can, and only where it expresses a choice, so that a join, a failover or a restart changes nothing.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
+import { declaredSettings } from "../config/parameters.js";
 import type { HeardGossip } from "../peers/heard.js";
 import type { ControlState } from "../state/control-state.js";
 import type { Durability } from "../state/durability.js";
 import { currentHolder } from "../state/queries.js";
+import { canRecordChoice } from "./rules.js";
 
 export type Mode = Durability["mode"];
 
@@ -16,43 +17,48 @@ export interface ModeInput {
   readonly selfId: NodeId;
   /** This node's own setting. */
   readonly configured: Mode;
-  /**
-   * True if an operator changed the setting here. An unchanged "async" may be only the default, while the nodes that
-   * ask for quorum mode are down.
-   */
+  /** True if the setting is known to be more than the default. */
+  readonly isSet: boolean;
+  /** True if a reload has changed the setting, and the cluster has not adopted the change. */
   readonly isChanged: boolean;
   readonly gossip: HeardGossip;
   readonly now: Millis;
 }
 
-/** Returns the mode that the primary should propose, or null. */
+/** Returns the mode that this node should propose, or null. Proposing `async` in that mode records it as chosen. */
 export function wantedMode(input: ModeInput): Mode | null {
-  const { state, selfId, configured, isChanged } = input;
-  if (state.phase.kind !== "steady" || currentHolder(state) !== selfId) return null;
-  if (configured === state.durability.mode) return null;
-  if (configured === "quorum") return "quorum";
-  return isChanged && !isAskedForElsewhere(input) ? "async" : null;
-}
-
-function isAskedForElsewhere({ state, selfId, gossip, now }: ModeInput): boolean {
-  return state.members.some(({ id }) => {
-    const heard = gossip.get(id);
-    if (id === selfId || heard === undefined || now - heard.receivedAtMs > state.leaseMs) return false;
-    return heard.gossip.synchronous === "quorum";
-  });
-}
-
-/** Returns a log message if this node's setting differs from the cluster's mode, or null if they agree or soon will. */
-export function modeDisagreement(input: ModeInput): string | null {
-  const { state, selfId, configured } = input;
-  const { mode } = state.durability;
-  if (state.phase.kind !== "steady" || configured === mode || currentHolder(state) === null) return null;
-  const own = `pg_replica.synchronous is "${configured}" on this node, and the cluster is in ${mode} mode`;
-  if (currentHolder(state) === selfId) {
-    if (configured === "quorum") return null;
-    return isAskedForElsewhere(input)
-      ? `${own} as long as another member's setting says "quorum"`
-      : `${own}; use the same setting on all nodes, or, to leave quorum mode, set "quorum" here and reload, then set "async" and reload again`;
+  const { state, selfId, configured, isSet, isChanged } = input;
+  if (proposerOf(state) !== selfId) return null;
+  const declared = declaredSettings(state.config?.document).mode;
+  const wanted = declared ?? configured;
+  if (wanted === state.durability.mode) {
+    return wanted === "async" && (declared !== undefined || isSet) && canRecordChoice(state) ? wanted : null;
   }
-  return `${own}: the primary's setting applies; use the same setting on all nodes`;
+  if (declared !== undefined) return declared;
+  const others = otherSettings(input);
+  if (wanted === "async") return isChanged && !others.includes("quorum") ? wanted : null;
+  // A node that is down may be the one that says "async".
+  const isUnanimous = !others.includes("async") && !others.includes("silent");
+  return isChanged || (isUnanimous && (isSet || !state.durability.isChosen)) ? wanted : null;
+}
+
+function proposerOf(state: ControlState): NodeId | null {
+  return state.standby?.leader ?? (state.phase.kind === "steady" ? currentHolder(state) : null);
+}
+
+/** A node whose server is down reports no setting. */
+function otherSettings({ state, selfId, gossip, now }: ModeInput): Array<Mode | "silent" | undefined> {
+  return state.members
+    .filter(({ id, kind }) => id !== selfId && kind === "data")
+    .map(({ id }) => gossip.get(id))
+    .map((heard) => (heard && now - heard.receivedAtMs <= state.leaseMs ? heard.gossip.synchronous : "silent"));
+}
+
+/** Returns a log message if this node is set to another mode than the cluster's, or null if they agree or soon will. */
+export function modeDisagreement(input: ModeInput): string | null {
+  const { state, configured, isSet } = input;
+  const { mode } = state.durability;
+  if (!isSet || configured === mode || proposerOf(state) === null || wantedMode(input) !== null) return null;
+  if (declaredSettings(state.config?.document).mode !== undefined) return null;
+  return `pg_replica.synchronous is "${configured}" on this node, but the cluster's mode is "${mode}" and applies to every node; to change it, run "pg_replica config set pg_replica.synchronous=${configured}"`;
 }

@@ -98,15 +98,27 @@ export function promotedIn(durability: Durability, node: NodeId, allowDataLoss: 
   return { ...durability, version: durability.version + 1, members, target, inForce };
 }
 
+/** True if a choice of asynchronous mode is not on record yet, and every member could read that record. */
+export function canRecordChoice({ durability, protocol = 0 }: ControlState): boolean {
+  return protocol >= 6 && !durability.isChosen;
+}
+
+/** Forgets the set, and keeps the mode. */
+export function withoutSet({ mode, isChosen, version }: Durability): Durability {
+  return { ...noDurability, mode, ...(isChosen && { isChosen }), version: version + 1 };
+}
+
 export function durabilityMode(state: ControlState, command: CommandOf<"durabilityMode">, place: Place): Applied {
   const { mode } = command;
-  const { durability } = state;
-  if (durability.mode === mode) return accept(state);
-  const version = durability.version + 1;
-  const next: ControlState = {
-    ...state,
-    durability: mode === "async" ? { ...noDurability, version } : { ...durability, mode, version },
-  };
+  const isChosen = mode === "async" && (canRecordChoice(state) || state.durability.isChosen);
+  if (state.durability.mode === mode) {
+    return accept(isChosen ? { ...state, durability: { ...state.durability, isChosen } } : state);
+  }
+  const { isChosen: _, ...before } = state.durability;
+  const version = before.version + 1;
+  const durability =
+    mode === "async" ? { ...noDurability, ...(isChosen && { isChosen }), version } : { ...before, mode, version };
+  const next: ControlState = { ...state, durability };
   const text =
     mode === "async"
       ? `Asynchronous mode was requested by ${command.by}. Commits acknowledged from now on may be lost in a failover.`

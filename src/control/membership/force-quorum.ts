@@ -4,12 +4,11 @@
  */
 
 import type { LogIndex, Millis, NodeId } from "../../raft/types.js";
-import { neededPositions } from "../durability/rules.js";
+import { neededPositions, withoutSet } from "../durability/rules.js";
 import { ControlError } from "../errors.js";
 import { stateFeatures } from "../features.js";
 import { abandonOperation } from "../operations/apply.js";
 import type { ControlState } from "../state/control-state.js";
-import { noDurability } from "../state/durability.js";
 import { memberById } from "../state/queries.js";
 import { withoutLogicalSlots } from "../state/retention.js";
 import { withMaintenanceOf } from "./maintenance.js";
@@ -64,7 +63,7 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
     superseded: [...state.superseded, state.clusterId],
     // End the quorum guarantee, because no standby is left to uphold it. Quorum mode, if requested, resumes as nodes
     // join.
-    durability: { ...noDurability, mode: state.durability.mode, version: state.durability.version + 1 },
+    durability: withoutSet(state.durability),
     history: [...state.history, { index, atMs, kind: "forceQuorum", token: null, node: own.name, text }],
   };
 }

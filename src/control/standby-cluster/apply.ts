@@ -3,9 +3,9 @@
  * (docs/internals/protocol.md section 16). Each creates a token, so a late or repeated entry is refused.
  */
 
+import { withoutSet } from "../durability/rules.js";
 import type { ControlState } from "../state/control-state.js";
 import { tokenAt } from "../state/control-state.js";
-import { noDurability } from "../state/durability.js";
 import type { Command } from "../state/entries.js";
 import {
   type Applied,
@@ -40,7 +40,6 @@ export function asStandbyCluster(
 ): ControlState {
   const { origin: _o, scheduled: _s, restartPermit: _r, slots: _l, archive: _a, ...kept } = state;
   const token = tokenAt(state, place);
-  const { mode, version } = state.durability;
   return {
     ...kept,
     // Forget the last grant only if it was released. Otherwise its lease may still be running, and the next grant must
@@ -50,7 +49,7 @@ export function asStandbyCluster(
     current: token,
     promotions: [],
     handover: null,
-    durability: { ...noDurability, mode, version: version + 1 },
+    durability: withoutSet(state.durability),
     standby: { upstream, since: token, leader: null, ...(handedOver && { handedOver }) },
   };
 }

@@ -27,6 +27,8 @@ export interface SyncList {
 export interface Durability {
   /** What the operator asked for. */
   readonly mode: "async" | "quorum";
+  /** True in asynchronous mode if a user chose it. Otherwise the cluster has that mode only until it can have the default. */
+  readonly isChosen?: boolean;
   /** Grows with every change of this record; the steps of a set change are conditional on it. */
   readonly version: number;
   /** Empty until a set is committed. Elections follow the rules of asynchronous mode until then. */

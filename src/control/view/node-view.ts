@@ -108,7 +108,7 @@ export interface NodeView {
   /** True if quorum mode is requested, but not in force yet. Absent before 0.10.0. */
   readonly awaitsQuorumMode?: true;
   /** The synchronous set that an election would count with; absent in asynchronous mode. */
-  readonly syncSet?: SyncSet;
+  readonly syncSet?: SyncSet & { readonly isChanging?: boolean };
   readonly policies?: Pick<ConfigDocument, "sites" | "quorum">;
   readonly paused: boolean;
   /** The scheduled switchover, if any. */

@@ -88,7 +88,7 @@ function testRole(programs: string): void {
       pg_replica_first_node_options: [`--set=app.note=${awkward}`],
       api_key: secrets.parameter,
     });
-    site.editInventory("pg_replica.synchronous: async", 'work_mem: 5MB\n          app.api_key: "{{ api_key }}"');
+    site.editInventory("work_mem: 8MB", 'work_mem: 5MB\n          app.api_key: "{{ api_key }}"');
   });
   after(async () => {
     await writer?.stop();
@@ -176,12 +176,12 @@ function testRole(programs: string): void {
     assert.deepEqual(await serverPids(), original);
   });
 
-  it("a run reports the settings that it removes, the end of quorum mode, and a member that the inventory lacks", async () => {
-    await site.on("db1").run("pg_replica config set pg_replica.synchronous=quorum --yes");
+  it("a run keeps the mode, and reports the settings that it removes and a member that the inventory lacks", async () => {
+    await site.on("db1").run("pg_replica config set pg_replica.synchronous=quorum temp_buffers=9MB --yes");
     site.editInventory("    db3:", "    #db3:");
     const warnings = warningsOf(await succeed("--limit=db1").finally(() => site.editInventory("#db3:", "db3:")));
-    assert.match(warnings, /has removed postgresql\.parameters\.pg_replica\.synchronous \(quorum\)/);
-    assert.match(warnings, /has ended quorum mode/);
+    assert.match(warnings, /has removed postgresql\.parameters\.temp_buffers \(9MB\)/);
+    assert.doesNotMatch(warnings, /synchronous|quorum mode/);
     assert.deepEqual(warnings.match(/Node \w+(?= at \S+ is a running member)/g), ["Node db3"]);
   });
 

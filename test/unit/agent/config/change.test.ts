@@ -363,6 +363,29 @@ test("a quorum rule is refused unless the mode and the members can keep it", asy
   assert.equal((await session.change({ patch: { ...quorumMode, quorum: { acks: 1 } } })).version, 1);
 });
 
+test("a document that omits the mode keeps it, and so does a rollback from quorum mode", async () => {
+  const modeOf = ({ document }: Session) => document.postgresql?.parameters?.["pg_replica.synchronous"];
+  for (const mode of ["async", "quorum"]) {
+    const session = new Session(common({ jit: "off" }), common({ "pg_replica.synchronous": mode }));
+    const { differences, warnings } = await session.change({ document: common({ work_mem: "9MB" }) });
+    assert.deepEqual([differences.length, warnings, modeOf(session)], [1, [], mode]);
+    await session.change({ rollback: 1 });
+    assert.equal(modeOf(session), mode === "quorum" ? mode : undefined);
+  }
+});
+
+test("a change that ends quorum mode, or may end it, says so before it is made", async () => {
+  const session = new Session(common({ "pg_replica.synchronous": "quorum" }));
+  session.cluster.apply({ type: "durabilityMode", mode: "quorum" });
+  const warning = async (value: string | null) => {
+    const patch = { postgresql: { parameters: { "pg_replica.synchronous": value } } };
+    return (await session.change({ patch, dry_run: true })).warnings.join();
+  };
+  assert.match(await warning("async"), /^this ends quorum mode: a failover can then lose/);
+  assert.match(await warning(null), /^this ends quorum mode if every node's own files/);
+  assert.equal(await warning("quorum"), "");
+});
+
 test("a rule that the members can no longer keep does not block other changes", async () => {
   const session = new Session({ sites: { preferred: "closed" } });
   assert.equal((await session.change(setWorkMem)).version, 2);

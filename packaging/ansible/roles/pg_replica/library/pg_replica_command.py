@@ -61,10 +61,10 @@ def warn_of_removals(module, differences):
                 f"This run {verb} {one['path']} ({one['before']}) from the cluster configuration, because the role's variables lack it. "
                 "To keep it, add it to pg_replica_config."
             )
-        if one["path"].endswith(".pg_replica.synchronous") and one["before"] == "quorum":
+        if one["path"].endswith(".pg_replica.synchronous") and one["after"] == "async":
             module.warn(
                 f"This run {'would end' if module.check_mode else 'has ended'} quorum mode, so a failover can lose commits. "
-                'To keep it, put "pg_replica.synchronous: quorum" under postgresql.parameters in pg_replica_config.'
+                'To keep it, set "pg_replica.synchronous: quorum" under postgresql.parameters in pg_replica_config.'
             )
 
 
