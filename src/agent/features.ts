@@ -47,8 +47,8 @@ export interface AgentFeature {
     state: ControlState,
     ask: (member: Member, command: string) => Promise<unknown>,
   ): Promise<GeneratedConfig>;
-  /** The entry that records that a removed member still has credentials, or null if they are not tracked. */
-  exposureOf?(removed: Member, access: FeatureAccess): CommandBody | null;
+  /** True if a member that is removed keeps credentials that the feature tracks. */
+  keepsCredentials?(access: FeatureAccess): boolean;
 }
 
 export interface GeneratedConfig {

@@ -10,8 +10,7 @@ import { featureWithEntry, stateFeatures } from "../control/features.js";
 import type { Gossip } from "../control/peers/gossip.js";
 import type { HeardGossip } from "../control/peers/heard.js";
 import type { ControlState, Unapplied } from "../control/state/control-state.js";
-import type { Command, CommandBody } from "../control/state/entries.js";
-import type { Member } from "../control/state/member.js";
+import type { Command } from "../control/state/entries.js";
 import { type Refusal, refusal } from "../control/state/outcome.js";
 import type { Finding } from "../control/values/findings.js";
 import type { Token } from "../control/values/token.js";
@@ -127,11 +126,11 @@ export class RunningFeatures implements DrainParticipants {
     return this.#forClients(({ drain }) => drain?.undrained() ?? []).flat();
   }
 
-  exposureOf(removed: Member): CommandBody | undefined {
+  keepsCredentials(): boolean {
     const { access } = this.#member;
-    return agentFeatures.parts.flatMap(
-      (feature) => this.#partOf(feature).attempt(() => feature.exposureOf?.(removed, access)) ?? [],
-    )[0];
+    return agentFeatures.parts.some((feature) =>
+      this.#partOf(feature).attempt(() => feature.keepsCredentials?.(access)),
+    );
   }
 
   /**

@@ -4,7 +4,6 @@ import "../support/features.js";
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { findAgent } from "../../src/cli/client/agent-client.js";
-import { fetchConfig } from "../../src/cli/config/client.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { CliError } from "../../src/cli/errors.js";
 import { waitFor } from "../harness/wait.js";
@@ -60,7 +59,7 @@ export class ConfigChanges {
     const cluster = this.#cluster;
     const primary = await cluster.waitForPrimary(cluster.nodes.map(({ name }) => name));
     const agent = await findAgent({ socket: primary.socketPath });
-    const committed = async () => (await fetchConfig(agent)).document.postgresql?.parameters ?? {};
+    const committed = async () => (await agent.call("configGet")).document.postgresql?.parameters ?? {};
     const hasConverged = async () => {
       const last = (await committed())["chaos.last"] ?? "";
       for (const { name } of cluster.nodes) {
@@ -75,7 +74,7 @@ export class ConfigChanges {
     const lost = this.acknowledged.filter((id) => !(`chaos.${id}` in parameters));
     assert.deepEqual(lost, [], `acknowledged configuration changes are gone: ${lost.join(", ")}`);
     const others = Object.entries(parameters).filter(([name]) => /^(archive_|restore_command$)/.test(name));
-    const { backup } = (await fetchConfig(agent)).document;
+    const { backup } = (await agent.call("configGet")).document;
     const document = backup === undefined ? {} : { backup, postgresql: { parameters: Object.fromEntries(others) } };
     await agent.call("configChange", { document });
   }

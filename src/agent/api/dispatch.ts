@@ -1,6 +1,5 @@
 /** The only way to a command's handler: looks the command up, authorizes the caller, and executes it. */
 
-import type { AgentConfig } from "../../control/config/agent-config.js";
 import type { Invitable } from "../commands/join.js";
 import { CommandError } from "../errors.js";
 import { featureWithCommand } from "../features.js";
@@ -17,8 +16,6 @@ export interface CommandTarget {
 }
 
 export interface Receiver extends Invitable {
-  readonly hasServer: boolean;
-  readonly config: () => Pick<AgentConfig, "nodeId" | "httpConfigTokenFile">;
   /** Null until the node has joined its cluster. */
   readonly commandTarget: CommandTarget | null;
 }
@@ -38,9 +35,7 @@ export async function dispatch(agent: Receiver, caller: Caller, name: string, in
     throw new CommandError("unknown-command", `unknown command "${name.slice(0, 60)}"`, "", "22023");
   }
   entry.restrict?.(caller, input);
-  const permission = entry.needsAdmin?.(input) ? "admin" : entry.permission;
-  requirePermission(caller, name, permission);
-  if (permission === "admin") requireSuperuserCheck(agent);
+  requirePermission(caller, name, entry.needsAdmin?.(input) ? "admin" : entry.permission);
   const running = runningCommands.get(agent) ?? new RunningCommands();
   runningCommands.set(agent, running);
   return running.run(caller.kind, name, entry.isLongPoll === true, async () => {
@@ -56,14 +51,4 @@ function requireJoined({ commandTarget }: Receiver): CommandTarget {
   if (commandTarget !== null) return commandTarget;
   const hint = "The server log shows what the node is waiting for.";
   throw new CommandError("starting", "this node has not joined its cluster yet", hint);
-}
-
-/**
- * The 0.1.0 library passes on any command from a role that may execute pg_replica._call(), and the agent cannot tell that role
- * from a superuser. The library is recognized by a setting that it lacks. @throws CommandError
- */
-function requireSuperuserCheck({ hasServer, config }: Receiver): void {
-  if (!hasServer || config().httpConfigTokenFile !== undefined) return;
-  const message = `node "${config().nodeId}" is still running the 0.1.0 library`;
-  throw new CommandError("old-member", message, 'Finish the upgrade with "pg_replica restart --rolling".');
 }

@@ -33,7 +33,6 @@ export const add = command({
   permission: "operate",
   grantable: true,
   runsOn: "receiver",
-  protocol: 1,
   run: (context, args, { host }: { readonly host: Pick<Host, "candidateAccess"> }) =>
     addNode(context, args, host.candidateAccess()),
 });

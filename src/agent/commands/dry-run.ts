@@ -1,7 +1,4 @@
-/**
- * Runs a command's real handler up to its first effect, so that a dry run cannot skip a check. This is a command of its
- * own because an older agent would ignore a dry-run argument and carry out the operation.
- */
+/** Runs a command's real handler up to its first effect, so that a dry run cannot skip a check. */
 import * as v from "valibot";
 import { applyCommand } from "../../control/consensus/state.js";
 import type { CommandBody, Outcome } from "../../control/state/entries.js";
@@ -24,7 +21,6 @@ export function dryRunOf<Node>(commands: Readonly<Record<string, AnyCommand<Node
     result: noResult,
     permission: "operate",
     runsOn: "receiver",
-    protocol: 2,
     run(context, { command: name, ...args }, node: Node) {
       if (typeof name !== "string" || !commands[name]?.hasDryRun) {
         throw new CommandError("unknown-command", "this command has no dry run", "", "22023");

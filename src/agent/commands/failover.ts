@@ -50,7 +50,6 @@ export const failover = command({
   grantable: true,
   hasDryRun: true,
   runsOn: "receiver",
-  protocol: 1,
   run: (context, args, node: StandbyNode & FailoverNode) => {
     if (args.planned === true) requireNoConflict(context, args.step);
     return context.state().standby
@@ -210,14 +209,15 @@ async function replaceOpenPrimary(
     await startSwitchover(context, current, chosen, args);
     return warning === null ? started(chosen) : `${started(chosen)}; ${warning}`;
   }
-  if (needsCleanShutdown(node, context, target)) {
+  const isPrimarySlow = node.gossip.get(holder)?.gossip.facts?.isSlow === true;
+  if (needsCleanShutdown(node, context, target, isPrimarySlow)) {
     await startSwitchover(context, current, target, args);
     return started(target);
   }
   // An explicit failover may be an emergency even though the primary still holds its lease, so its switchover skips the
   // readiness checks and has a time limit. Fail over at once if a switchover is already running or the primary is slow.
   // A slow primary's checkpoint would not finish in time, and would only delay the last commits further.
-  if (state.handover !== null || node.gossip.get(holder)?.gossip.facts?.isSlow === true) {
+  if (state.handover !== null || isPrimarySlow) {
     const why = whyNoCandidate({ now: context.clock.now(), state, gossip: node.gossip, lsn: "0/0" }, target);
     if (why !== null) throw new CommandError("not-ready", why, "Name another node.");
     return begin(context, request);
@@ -232,13 +232,17 @@ async function replaceOpenPrimary(
  * brings that node back at once, whereas a failover would wait for its crash recovery.
  * @throws CommandError if stopping the working primary would only stop the writes
  */
-function needsCleanShutdown(node: FailoverNode, context: CommandContext, target: NodeId | null): boolean {
+function needsCleanShutdown(
+  node: FailoverNode,
+  context: CommandContext,
+  target: NodeId | null,
+  isPrimarySlow: boolean,
+): boolean {
   const state = context.state();
   const why = whySuccessorWouldWait({ now: context.clock.now(), state, gossip: node.gossip }, context.voters(), target);
   if (why === null) return false;
   const areAllUp = state.members.every(({ id }) => context.isAlive(id) && !onlyVotes(node, id));
-  const isSlow = node.gossip.get(currentHolder(state) ?? 0)?.gossip.facts?.isSlow === true;
-  if (areAllUp && !isSlow && state.handover === null) return true;
+  if (areAllUp && !isPrimarySlow && state.handover === null) return true;
   const option = target === null ? "" : ` --candidate ${nodeName(state, target)}`;
   throw new CommandError(
     "not-ready",

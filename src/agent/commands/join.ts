@@ -16,6 +16,5 @@ export const join = earlyCommand({
   permission: "operate",
   grantable: true,
   runsOn: "anyAgent",
-  protocol: 1,
   run: (agent: Invitable, args) => agent.invite(args),
 });

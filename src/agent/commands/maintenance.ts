@@ -22,7 +22,6 @@ export const maintenance = command({
   grantable: true,
   hasDryRun: true,
   runsOn: "receiver",
-  protocol: 1,
   run: setMaintenance,
 });
 

@@ -24,7 +24,6 @@ export const reinit = command({
   grantable: true,
   hasDryRun: true,
   runsOn: "namedNode",
-  protocol: 1,
   run: reinitNode,
 });
 

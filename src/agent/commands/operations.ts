@@ -18,7 +18,6 @@ export const startOperation = command({
   // The other kinds discard data, replace credentials, or name programs for every node to run.
   needsAdmin: ({ plan }) => v.is(v.object({ kind: v.pipe(v.string(), v.notValue("rollingRestart")) }), plan),
   runsOn: "receiver",
-  protocol: 3,
   async run(context, { id, plan: input, user }, { network }: { readonly network: Pick<Network, "isAuthenticated"> }) {
     // The leader's requests would be refused by the other nodes.
     if (!network.isAuthenticated()) {
@@ -52,7 +51,6 @@ export const cancelOperation = command({
   permission: "operate",
   hasDryRun: true,
   runsOn: "receiver",
-  protocol: 3,
   async run(context, { id, user }) {
     accepted(context, await context.submit({ type: "cancelOperation", id, requestedBy: requester(context, user) }));
     return null;
@@ -71,6 +69,5 @@ export const runTask = command({
   result: outline<TaskStatus>(v.object({})),
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 3,
   run: (_context, request, { tasks }: { readonly tasks: Pick<NodeTasks, "request"> }) => tasks.request(request),
 });

@@ -11,7 +11,6 @@ export const pause = command({
   grantable: true,
   hasDryRun: true,
   runsOn: "receiver",
-  protocol: 1,
   run: (context) => setPaused(context, true),
 });
 
@@ -22,7 +21,6 @@ export const resume = command({
   grantable: true,
   hasDryRun: true,
   runsOn: "receiver",
-  protocol: 1,
   run: (context) => setPaused(context, false),
 });
 

@@ -15,8 +15,6 @@ import { command } from "../requests/command.js";
 import { type CommandContext, namedMember, primaryId, requireCandidate, resolveTarget } from "../requests/context.js";
 import { flag, lenient, nodeArg, noResult, outline } from "../requests/schemas.js";
 
-const tooOld = unchecked("the node is older than 0.3.0", "Upgrade pg_replica on this node.");
-
 const nodeIds = v.pipe(
   v.array(v.unknown()),
   v.transform((ids) => ids.filter((id) => typeof id === "number")),
@@ -28,12 +26,11 @@ export const check = command({
   result: outline<readonly Finding[]>(v.array(v.object({ check: v.string() }))),
   permission: "read",
   runsOn: "receiver",
-  protocol: 2,
   async run(context, { node, logins }) {
     const findings = await (node === undefined
       ? context.checkReadiness(logins)
       : findingsOf(context, namedMember(context, node), logins));
-    // The caller takes a finding without `facts` for that of an older release.
+    // The caller takes a finding without `facts` for that of 0.9.0.
     return findings.map((finding) => ({ facts: {}, ...finding }));
   },
 });
@@ -50,20 +47,16 @@ async function findingsOf(
       parseFindings(await context.askMember(member, "check", logins === undefined ? {} : { logins })),
     );
   } catch (error) {
-    return [error instanceof CommandError && error.code === "unknown-command" ? tooOld : unchecked(error)];
+    return [unchecked(error)];
   }
 }
 
-/**
- * Checks the restart of a node, or else a switchover. It is a command of its own because an older agent would ignore a
- * dry-run argument and carry out the operation.
- */
+/** Checks the restart of a node, or else a switchover. */
 export const preflight = command({
   args: v.object({ restart: nodeArg, target: nodeArg, force: flag }),
   result: noResult,
   permission: "read",
   runsOn: "receiver",
-  protocol: 2,
   async run(context, { restart, target, force }) {
     if (restart !== undefined) await requireRestartable(context, namedMember(context, restart));
     else await requireSafeSwitchover(context, resolveTarget(context.state(), target), force === true);
@@ -115,8 +108,7 @@ export async function requireSafeSwitchover(
   const alternative = " Alternatively, name another candidate.";
   // A candidate that has just died must not block a switchover to another one. The primary itself refuses to stop
   // until some candidate has replayed its checkpoint.
-  const isDown = (member: Member) =>
-    findings.get(member)?.some((finding) => finding.facts?.isUnchecked && finding !== tooOld);
+  const isDown = (member: Member) => findings.get(member)?.some((finding) => finding.facts?.isUnchecked);
   const running = candidates.filter((member) => !isDown(member));
   const differs = (member: Member) => factsOf(findings.get(member) ?? []).differs === true;
   const isInSet = ({ id }: Member) => Number(syncIds.includes(id));

@@ -38,7 +38,6 @@ export const createToken = command({
   result: v.string(),
   permission: "admin",
   runsOn: "receiver",
-  protocol: 2,
   requires: provisionerOf,
   async run(context, limits, node) {
     const yielding = yieldingOperation(context);
@@ -52,7 +51,6 @@ export const listTokens = command({
   result: v.array(tokenRowSchema),
   permission: "read",
   runsOn: "receiver",
-  protocol: 2,
   requires: provisionerOf,
   run: (context, _args, node) => provisionerOf(node).listTokens(context),
 });
@@ -62,7 +60,6 @@ export const revokeToken = command({
   result: noResult,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 2,
   requires: provisionerOf,
   async run(context, { id }) {
     const token = context.state().joinTokens?.find(({ hash }) => joinTokenId(hash) === id);
@@ -79,7 +76,6 @@ export const enroll = command({
   result: v.nullable(v.union([grantSchema, standingSchema])),
   permission: "joinToken",
   runsOn: "receiver",
-  protocol: 2,
   requires: provisionerOf,
   run: (context, applicant, node) => provisionerOf(node).enroll(context, applicant),
 });
@@ -93,7 +89,6 @@ export const signCertificate = command({
     throw new CommandError("wrong-certificate", "a node can renew only its own certificate");
   },
   runsOn: "receiver",
-  protocol: 2,
   requires: provisionerOf,
   run: (context, args, node) => provisionerOf(node).signCertificate(context, args.node, String(args.request)),
 });
@@ -103,7 +98,6 @@ export const renewCertificate = command({
   result: v.string(),
   permission: "admin",
   runsOn: "receiver",
-  protocol: 2,
   requires: provisionerOf,
   run: (_context, _args, node) => provisionerOf(node).renewCertificate(),
 });
@@ -114,7 +108,6 @@ export const inheritedConfig = command({
   result: inheritedConfigSchema,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 2,
   requires: provisionerOf,
   async run(context, args, node) {
     if (args.node === undefined || args.node === node.selfName) return provisionerOf(node).inheritedConfig();

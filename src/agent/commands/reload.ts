@@ -7,7 +7,7 @@ import { CommandError } from "../errors.js";
 import { command } from "../requests/command.js";
 import { type CommandContext, namedMember } from "../requests/context.js";
 import { onlyNode } from "../requests/schemas.js";
-import { sleep, withTimeout } from "../runtime/clock.js";
+import { waitUntil, withTimeout } from "../runtime/clock.js";
 import { requireServer } from "./node.js";
 
 /** For each question to the server. Together with the readiness checks, they must fit in a request between agents. */
@@ -20,7 +20,6 @@ export const reload = command({
   permission: "operate",
   grantable: true,
   runsOn: "namedNode",
-  protocol: 1,
   run: (context, { node }) => reloadNode(context, namedMember(context, node)),
 });
 
@@ -60,10 +59,8 @@ function describePending(settings: readonly string[] | undefined): string {
 async function hasReloaded(context: CommandContext, before: string | undefined): Promise<boolean> {
   const { clock, restartProbes } = context;
   if (before === undefined) return false;
-  for (const untilMs = clock.now() + 2 * probeTimeoutMs; clock.now() < untilMs; await sleep(clock, pollMs)) {
-    if (((await optional(context, restartProbes?.loadTime())) ?? before) !== before) return true;
-  }
-  return false;
+  const isNewer = async () => ((await optional(context, restartProbes?.loadTime())) ?? before) !== before;
+  return waitUntil(clock, isNewer, 2 * probeTimeoutMs, pollMs);
 }
 
 /** A reload may be the remedy for a server that does not answer, so it must not depend on an answer. */

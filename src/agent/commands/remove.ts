@@ -3,7 +3,6 @@
 import * as v from "valibot";
 import { operationName } from "../../control/operations/progress.js";
 import type { ControlState } from "../../control/state/control-state.js";
-import type { CommandBody } from "../../control/state/entries.js";
 import type { Member } from "../../control/state/member.js";
 import { majorityOf, memberById, nodeName } from "../../control/state/queries.js";
 import { CommandError } from "../errors.js";
@@ -19,7 +18,6 @@ import {
 import { onlyNode } from "../requests/schemas.js";
 import type { RunningFeatures } from "../running-features.js";
 import { waitUntil } from "../runtime/clock.js";
-import { submitWithNewerFields } from "./newer-fields.js";
 import { cancelForReplacement, yieldingOperation } from "./replacement.js";
 
 /** How long the command waits for the removal. After that, the removal continues in the background. */
@@ -32,34 +30,22 @@ export const remove = command({
   grantable: true,
   hasDryRun: true,
   runsOn: "receiver",
-  protocol: 1,
-  async run(context, { node }, { features }: { readonly features?: Pick<RunningFeatures, "exposureOf"> }) {
+  async run(context, { node }, { features }: { readonly features?: Pick<RunningFeatures, "keepsCredentials"> }) {
     const member = namedMember(context, node);
     const yielding = context.isAlive(member.id) ? undefined : yieldingOperation(context);
     if (yielding === undefined) requireNoOperation(context);
     requireRemovable(context, member);
     if (yielding !== undefined) await cancelForReplacement(context, yielding, `the removal of node ${member.name}`);
-    const message = await removeNode(context, member, features?.exposureOf(member));
+    const message = await removeNode(context, member, features?.keepsCredentials() === true);
     return yielding === undefined ? message : `${operationName(yielding)} was canceled, and ${message}`;
   },
 });
 
 /** Returns a message saying that the node was removed, or what the removal is waiting for. */
-async function removeNode(context: CommandContext, member: Member, exposure: CommandBody | undefined): Promise<string> {
+async function removeNode(context: CommandContext, member: Member, keepsCredentials: boolean): Promise<string> {
   const { id } = member;
-  const removal = { type: "removeMember", id } as const;
-  const { outcome, whyOmitted } = exposure
-    ? await submitWithNewerFields(context.submit, removal, { keepsCredentials: true })
-    : { outcome: await context.submit(removal), whyOmitted: null };
-  accepted(context, outcome);
-  const isRemoved = await waitUntil(
-    context.clock,
-    () => memberById(context.state(), member.id) === undefined,
-    removalWaitMs,
-  );
-  // Record the exposure separately if the removal could not. The member of unknown version may be the one that is now
-  // gone.
-  if (exposure && whyOmitted !== null) await context.submit(exposure);
+  accepted(context, await context.submit({ type: "removeMember", id, ...(keepsCredentials && { keepsCredentials }) }));
+  const isRemoved = await waitUntil(context.clock, () => memberById(context.state(), id) === undefined, removalWaitMs);
   if (isRemoved) return `node ${member.name} was removed`;
   return `node ${member.name} will be removed as soon as the other standbys can acknowledge commits without it`;
 }

@@ -38,7 +38,6 @@ export const restart = command({
   permission: "operate",
   grantable: true,
   runsOn: "namedNode",
-  protocol: 1,
   run: restartNode,
 });
 
@@ -49,7 +48,6 @@ export const previewRestart = command({
   result: noResult,
   permission: "read",
   runsOn: "namedNode",
-  protocol: 2,
   async run(context, { node, at, ...request }) {
     if (at !== undefined) {
       dueTime(at, context.clock.wallMs());
@@ -67,7 +65,6 @@ export const scheduleRestart = command({
   result: v.string(),
   permission: "operate",
   runsOn: "namedNode",
-  protocol: 2,
   async run(context, { node, at, ...request }) {
     const member = namedMember(context, node);
     const dueMs = dueTime(at, context.clock.wallMs());
@@ -82,7 +79,6 @@ export const unscheduleRestart = command({
   result: v.string(),
   permission: "operate",
   runsOn: "namedNode",
-  protocol: 2,
   async run(context, { node }) {
     const { name } = namedMember(context, node);
     await context.restartSchedule.cancel();
@@ -97,7 +93,6 @@ export const pendingRestart = command({
   ),
   permission: "read",
   runsOn: "namedNode",
-  protocol: 2,
   run: (context, { node }) => readPending(context, namedMember(context, node)),
 });
 

@@ -32,7 +32,6 @@ export const schedule = command({
   grantable: true,
   hasDryRun: true,
   runsOn: "receiver",
-  protocol: 1,
   run: scheduleSwitchover,
 });
 
@@ -43,7 +42,6 @@ export const unschedule = command({
   grantable: true,
   hasDryRun: true,
   runsOn: "receiver",
-  protocol: 1,
   async run(context) {
     accepted(context, await context.submit({ type: "unschedule" }));
     return "scheduled switchover deleted";
@@ -127,7 +125,7 @@ export class ScheduledSwitchovers {
       return;
     const commands: CommandBody[] = [command];
     if (refusal !== null && driver.state.handover === null) {
-      // Protocol 1 cannot drop a schedule with a reason. Proposed in the same turn, the cancellation shares the commit of
+      // No entry drops a schedule with a reason. Proposed in the same turn, the cancellation shares the commit of
       // the start, so it is applied before the primary finishes the checkpoint that precedes its shutdown.
       const text = `The scheduled switchover was canceled: ${refusal}.`;
       commands.push({ type: "cancelHandover", from: command.from, text });

@@ -51,7 +51,6 @@ import { type AskArchive, archiveRequest, requireArchiveFetched } from "../stand
 import { compareWith, type Survey, survey } from "../standby-cluster/compare.js";
 import { withSlot } from "../standby-cluster/promotion-slot.js";
 import { predictOutcome } from "./dry-run.js";
-import { type NewerFields, submitWithNewerFields } from "./newer-fields.js";
 import { requireSteady } from "./node.js";
 import { requireRestartable } from "./preflight.js";
 import { drainArgs, drainOptions } from "./switchover.js";
@@ -102,7 +101,6 @@ export const demoteCluster = command({
   result: roleChange,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 2,
   run: demote,
 });
 
@@ -112,7 +110,6 @@ export const promoteCluster = command({
   result: roleChange,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 2,
   run: promote,
 });
 
@@ -121,7 +118,6 @@ export const setUpstream = command({
   result: roleChange,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 2,
   run: changeUpstream,
 });
 
@@ -168,10 +164,8 @@ async function demote(context: CommandContext, args: DemoteArgs, node: StandbyNo
   await requireRestartable(context, namedMember(context, holder));
   const successorToken = servers.map(({ cluster }) => cluster?.token ?? null).reduce(newerToken, null);
   const body = { type: "demoteCluster", from, upstream, successor, ...drainOptions(args) } as const;
-  const why = await submit(context, args, body, successorToken === null ? {} : { successorToken });
+  await submit(context, args, { ...body, ...(successorToken && { successorToken }) });
   if (lostSlots && args.dry_run !== true) void context.submit({ type: "notice", text: lostSlots });
-  if (why !== null)
-    warnings.push(`the other cluster will have to infer whether it has used this offer of the primary role (${why})`);
   return { ...nothingLost, from, node: holder, warnings };
 }
 
@@ -211,11 +205,9 @@ async function changeUpstream(context: CommandContext, args: UpstreamArgs, node:
   // Keep the token with which this became a standby cluster. One that was never promoted has used no offer, and need not
   // prove that. After an offer of its own, the field marks the operator's consent.
   const kept = state.termOffset === undefined && standby.handedOver === undefined ? {} : { began: beganAt(standby) };
-  const why = await submit(context, args, { type: "setUpstream", from, upstream, discardsHistory: false, text }, kept);
+  await submit(context, args, { type: "setUpstream", from, upstream, discardsHistory: false, text, ...kept });
   const isSlotLeft = before.dsn !== null && (before.dsn !== upstream.dsn || before.slot !== upstream.slot);
   const warnings = isSlotLeft ? [leftSlot(before)] : [];
-  if (why !== null)
-    warnings.push(`an offer of the primary role that the upstream has already made can no longer be used (${why})`);
   if (loss !== null) warnings.push(`following this upstream discards ${loss}`);
   if (servers.length > 0 && primary === undefined)
     warnings.push("the upstream has no primary to compare with; any commits that its next one lacks will be discarded");
@@ -289,22 +281,9 @@ async function promote(context: CommandContext, args: PromoteArgs, node: Standby
   const text = planned
     ? `Node ${candidate.name} is promoted because cluster ${proof.from} has handed over at ${lsn}.`
     : `Node ${candidate.name} is promoted at an operator's request, although ${proof.why}: ${loss}.`;
-  const commit = () =>
-    submit(
-      context,
-      args,
-      {
-        type: "promoteCluster",
-        from,
-        node: candidate.id,
-        marker,
-        timeline,
-        lsn,
-        planned,
-        text,
-      },
-      { fact: { kind: planned ? "plannedSwap" : "upstreamLoss" } },
-    );
+  const fact = { kind: planned ? "plannedSwap" : "upstreamLoss" } as const;
+  const body = { from, node: candidate.id, marker, timeline, lsn, planned, text, fact };
+  const commit = () => submit(context, args, { type: "promoteCluster", ...body });
   if (planned && args.dry_run !== true) await withSlot(context, requireAccess(node), candidate, proof.slot, commit);
   else await commit();
   const warnings = planned
@@ -481,18 +460,8 @@ async function inspectUpstream(
   );
 }
 
-/** @returns why `newerFields` had to be left out, or null */
-async function submit<C extends CommandBody>(
-  context: CommandContext,
-  args: ChangeArgs,
-  body: C,
-  newerFields: NewerFields<C> = {},
-): Promise<string | null> {
-  const send = async (sent: CommandBody) =>
-    args.dry_run === true ? predictOutcome(context, sent) : context.submit(sent);
-  const { outcome, whyOmitted } = await submitWithNewerFields(send, body, newerFields);
-  accepted(context, outcome);
-  return whyOmitted;
+async function submit(context: CommandContext, args: ChangeArgs, body: CommandBody): Promise<void> {
+  accepted(context, args.dry_run === true ? predictOutcome(context, body) : await context.submit(body));
 }
 
 function leftSlot({ slot }: Upstream): string {

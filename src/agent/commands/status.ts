@@ -27,7 +27,6 @@ export const status = command({
   permission: "read",
   grantable: true,
   runsOn: "receiver",
-  protocol: 1,
   run: (context) => statusRow(context.view()),
 });
 
@@ -37,18 +36,16 @@ export const members = command({
   permission: "read",
   grantable: true,
   runsOn: "receiver",
-  protocol: 1,
   run: (context) => memberRows(context.view(), context.clock.wallMs()),
 });
 
-/** With `informed`, a new agent first waits as it does before a change. Older releases ignore that argument. */
+/** With `informed`, a new agent first waits as it does before a change. */
 export const view = command({
   args: v.object({ informed: flag }),
   result: viewSchema,
   permission: "read",
   grantable: true,
   runsOn: "receiver",
-  protocol: 1,
   run: (context, { informed }, node: StartupWaitOptions) =>
     informed ? waitForStartup(node).then(() => context.view()) : context.view(),
 });
@@ -59,7 +56,6 @@ export const nodeView = command({
   permission: "read",
   grantable: true,
   runsOn: "namedNode",
-  protocol: 1,
   run: (context) => context.view(),
 });
 
@@ -69,7 +65,6 @@ export const history = command({
   permission: "read",
   grantable: true,
   runsOn: "receiver",
-  protocol: 1,
   run: (context) => context.view().history.map(historyRow),
 });
 
@@ -79,7 +74,6 @@ export const readiness = command({
   permission: "read",
   grantable: true,
   runsOn: "receiver",
-  protocol: 2,
   run: (context) => diagnose(context.view()),
 });
 

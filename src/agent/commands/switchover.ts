@@ -27,7 +27,6 @@ export const cancelSwitchover = command({
   result: v.string(),
   permission: "operate",
   runsOn: "receiver",
-  protocol: 2,
   run: (context, { step }) => cancel(context, step),
 });
 
@@ -36,13 +35,10 @@ export const awaitSwitchover = command({
   result: v.boolean(),
   permission: "read",
   runsOn: "receiver",
-  protocol: 2,
   run: (context, { target }) => awaitOutcome(context, resolveTarget(context.state(), target)),
 });
 
-/**
- * Returns the drain options of a log entry. They are omitted unless given, so that version 0.1.0 can read the entry.
- */
+/** Returns the drain options of a log entry, which are omitted unless given. */
 export function drainOptions({ drain_timeout: seconds = null, force }: DrainArgs): { drain?: DrainOptions } {
   if (seconds === null) return force === true ? { drain: { timeoutMs: null, force } } : {};
   if (typeof seconds !== "number" || !(seconds >= 0 && seconds <= maxDrainSeconds)) {
@@ -58,14 +54,10 @@ export async function startSwitchover(
   target: NodeId | null,
   args: DrainArgs & { readonly planned?: boolean | undefined; readonly step?: StepId | undefined },
 ): Promise<void> {
-  const command = { type: "handover", from, target, ...(args.step && { step: args.step }) } as const;
-  // Force an explicit failover, which may be an emergency that no session or hook should cancel. If an older member
-  // cannot read that option, retry without forcing.
-  if (args.planned === false) {
-    const outcome = await context.submit({ ...command, ...drainOptions({ ...args, force: true }) });
-    if (outcome.ok || outcome.code !== "old-member") return accepted(context, outcome);
-  }
-  accepted(context, await context.submit({ ...command, ...drainOptions(args) }));
+  // Force an explicit failover, which may be an emergency that no session or hook should cancel.
+  const drain = drainOptions(args.planned === false ? { ...args, force: true } : args);
+  const step = args.step && { step: args.step };
+  accepted(context, await context.submit({ type: "handover", from, target, ...step, ...drain }));
 }
 
 async function cancel(context: CommandContext, step: StepId | undefined): Promise<string> {

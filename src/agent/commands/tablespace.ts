@@ -24,7 +24,6 @@ export const checkSpace = command({
   result: noResult,
   permission: "operate",
   runsOn: "receiver",
-  protocol: 1,
   run: (context, { location }, node: NodeWithDirectories) =>
     location === undefined ? null : requireUsable(context, location, node),
 });
@@ -35,7 +34,6 @@ export const lookAtSpace = command({
   result: answerSchema,
   permission: "operate",
   runsOn: "receiver",
-  protocol: 1,
   run(_context, { location, probe }, { host }: NodeWithDirectories) {
     if (location === undefined || probe === undefined || host.directories === undefined) return "usable";
     return host.directories.inspect(location, probe);

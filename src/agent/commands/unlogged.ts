@@ -14,7 +14,6 @@ export const unloggedBytes = command({
   result: v.number(),
   permission: "read",
   runsOn: "receiver",
-  protocol: 2,
   run: measure,
 });
 
@@ -23,7 +22,6 @@ export const unloggedWarning = command({
   result: v.nullable(v.string()),
   permission: "read",
   runsOn: "receiver",
-  protocol: 2,
   run: findUnloggedWarning,
 });
 

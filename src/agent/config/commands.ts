@@ -45,7 +45,6 @@ export const configGet = command({
   result: versioned,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 2,
   run(context, args) {
     const { config } = context.state();
     const version = args.version ?? config?.version ?? 0;
@@ -58,7 +57,6 @@ export const configChange = command({
   result: outline<ChangeResult>(v.object({ changed: v.boolean(), version: v.number() })),
   permission: "admin",
   runsOn: "receiver",
-  protocol: 2,
   run(context, request, node: ConfigNode) {
     const askMember: CommandContext["askMember"] = (member, name, input) => {
       if (member.id !== context.selfId) return context.askMember(member, name, input);
@@ -75,7 +73,6 @@ export const configValidate = command({
   result: validationSchema,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 2,
   run: (_context, request, node: ConfigNode) => validate(node, request).catch(invalidConfig),
 });
 
@@ -84,7 +81,6 @@ export const configInherited = command({
   result: inheritedSchema,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 4,
   async run(_context, _args, { configuration }: ConfigNode) {
     if (configuration === null) throw new CommandError("no-server", "the server is not running");
     return (await configuration.installedAccess?.().catch(serverFailed)) ?? null;
@@ -96,7 +92,6 @@ export const awaitConfig = command({
   result: attemptSchema,
   permission: "read",
   runsOn: "receiver",
-  protocol: 2,
   run: (_context, { version }, { attached, isServerUp }: ConfigNode) =>
     attached !== null && isServerUp() ? attached.applier.waitFor(version ?? 0, applyTimeoutMs) : null,
 });
@@ -106,7 +101,6 @@ export const publicConfig = command({
   result: versioned,
   permission: "read",
   runsOn: "receiver",
-  protocol: 2,
   run: ({ state }) => ({
     version: state().config?.version ?? 0,
     document: publicDocument(state().config?.document ?? {}),
@@ -119,7 +113,6 @@ export const revisions = command({
   permission: "read",
   grantable: true,
   runsOn: "receiver",
-  protocol: 2,
   run: ({ state }) =>
     revisionsOf(state().config).map(({ version, atMs, by, summary }) => ({
       version,
@@ -134,7 +127,6 @@ export const profile = command({
   result: v.nullable(profileSchema),
   permission: "read",
   runsOn: "receiver",
-  protocol: 2,
   run: (_context, _args, { attached }: ConfigNode) => attached?.drift.profile().catch(serverFailed) ?? null,
 });
 

@@ -4,9 +4,6 @@ import { CommandError } from "../errors.js";
 import type { Caller, Permission } from "./access.js";
 import { type Args, type CommandContext, namedMember } from "./context.js";
 
-/** The first release that speaks each version of the peer protocol. */
-export const releases = { 1: "0.1.0", 2: "0.3.0", 3: "0.4.0", 4: "0.5.0", 5: "0.8.0" } as const;
-
 export type ArgsSchema = v.GenericSchema<object, object> & { readonly entries: v.ObjectEntries };
 
 /** Both options open a command to callers with less authority, so an "admin" command can have neither. */
@@ -25,10 +22,8 @@ type Declaration<A extends ArgsSchema, Result> = Access & {
   readonly args: A;
   /** Replaces the usual error for an argument that `args` rejects. */
   readonly invalidArgument?: (path: string) => CommandError;
-  /** Checked by the CLI. It must accept the results of older releases too. */
+  /** Checked by the CLI. It must accept the results of the previous release too. */
   readonly result: v.GenericSchema<Result>;
-  /** The version of the peer protocol that introduced the command. */
-  readonly protocol: keyof typeof releases;
   /** The handler mostly waits for an event, so its callers must not wait for each other. See running-commands.ts. */
   readonly isLongPoll?: true;
   /** True if this input, which has not been parsed yet, needs "admin" instead of `permission`. */
@@ -74,10 +69,7 @@ export async function execute<Node>(
   const member = entry.runsOn === "namedNode" ? namedMember(context, input.node) : null;
   if (member === null || member.id === context.selfId) return entry.run(context, parseArgs(entry, input), node);
   // The input is passed on as it is, because a newer agent may know more arguments.
-  return context.askMember(member, name, input).catch((error: unknown) => {
-    if (!(error instanceof CommandError) || error.code !== "unknown-command") throw error;
-    throw new CommandError(error.code, error.message, error.hint || upgradeHint(entry));
-  });
+  return context.askMember(member, name, input);
 }
 
 /** The message does not quote the value, which may be a secret. @throws CommandError */
@@ -86,9 +78,4 @@ export function parseArgs(entry: Declaration<ArgsSchema, unknown>, input: Args):
   if (parsed.success) return parsed.output;
   const path = String(v.getDotPath(parsed.issues[0]));
   throw entry.invalidArgument?.(path) ?? new CommandError("bad-request", `invalid argument "${path}"`, "", "22023");
-}
-
-/** The hint for an agent that does not know a command. */
-export function upgradeHint({ protocol }: { readonly protocol: keyof typeof releases }): string {
-  return protocol === 1 ? "" : `Upgrade pg_replica on that node to ${releases[protocol]} or later.`;
 }

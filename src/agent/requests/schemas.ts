@@ -3,7 +3,7 @@ import * as v from "valibot";
 
 export const noArgs = v.object({});
 
-/** An optional argument that counts as absent if it is invalid, as it does in released versions. */
+/** An optional argument that counts as absent if it is invalid. */
 export function lenient<S extends v.GenericSchema>(schema: S) {
   return v.fallback(v.optional(schema), undefined);
 }
@@ -36,7 +36,7 @@ export const userArg = lenient(v.pipe(v.string(), v.regex(/^[^\p{C}\s]{1,64}$/u)
 /** The result of a command that only succeeds or fails. A later release may return more. */
 export const noResult = v.unknown();
 
-/** A result of type `T`, of which only the part that every release returns is checked. */
+/** A result of type `T`, of which only an outline is checked. */
 export function outline<T>(schema: v.GenericSchema): v.GenericSchema<T> {
   return schema as v.GenericSchema<T>;
 }

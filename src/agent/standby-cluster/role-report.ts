@@ -12,7 +12,6 @@ export const clusterRole = command({
   result: outline<ClusterRole>(v.object({ role: v.picklist(["primary", "standby"]) })),
   permission: "read",
   runsOn: "receiver",
-  protocol: 2,
   run: reportRole,
 });
 

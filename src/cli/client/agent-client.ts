@@ -8,7 +8,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { type LastError, lastErrorSuffix, readLastError } from "../../agent/adapters/last-error.js";
 import { type ArgsOf, type CommandName, commandNamed, commands, type ResultOf } from "../../agent/api/table.js";
-import { upgradeHint } from "../../agent/requests/command.js";
 import type { Args } from "../../agent/requests/context.js";
 import { completeView } from "../../control/diagnosis/older-releases.js";
 import { describeError, describeIssues } from "../../control/errors.js";
@@ -90,20 +89,41 @@ function clientOf(
   remote: boolean,
   send: (command: string, args: Args) => Promise<RpcResponse>,
 ): AgentClient {
+  let isReleaseKnown = false;
+  const ask = async (command: string, args: Args) => {
+    const answer = await send(command, args);
+    if (answer.ok && v.is(viewWithRelease, answer.result)) {
+      requireSupported(answer.result);
+      isReleaseKnown = true;
+    }
+    return answer;
+  };
   return {
     where,
     remote,
     async call(command, args) {
-      const answer = await send(command, { ...args });
-      const entry = await commandNamed(command);
-      if (answer.ok) return checkedResult<typeof command>(where, entry.result, answer.result);
-      const hint = answer.hint || (answer.code === "unknown-command" ? upgradeHint(entry) : "");
-      throw new CliError(answer.code, answer.message, hint, refusalExitCode(answer.code));
+      if (!isReleaseKnown && command !== "view") await ask("view", {});
+      const answer = await ask(command, { ...args });
+      if (!answer.ok) throw new CliError(answer.code, answer.message, answer.hint, refusalExitCode(answer.code));
+      return checkedResult<typeof command>(where, (await commandNamed(command)).result, answer.result);
     },
   };
 }
 
-/** Returns the result with any fields that a newer agent has added, and those of a view that an older one lacks. @throws CliError */
+const oldestRelease = "0.9.0";
+const viewWithRelease = v.object({ version: v.string(), self: v.object({ name: v.string() }) });
+
+/** An agent that is too old would ignore the arguments that it does not know, so it is sent no command. @throws CliError */
+function requireSupported({ version, self }: v.InferOutput<typeof viewWithRelease>): void {
+  if (version.localeCompare(oldestRelease, "en", { numeric: true }) >= 0) return;
+  throw new CliError(
+    "old-member",
+    `node "${self.name}" runs pg_replica ${version}, but this command requires ${oldestRelease} or later`,
+    `Upgrade every node to ${oldestRelease} first, or stop all nodes and upgrade them together. See docs/operating/upgrades.md.`,
+  );
+}
+
+/** Returns the result with any fields that a newer agent has added, and those of a view that 0.9.0 lacks. @throws CliError */
 function checkedResult<N extends CommandName>(where: string, schema: v.GenericSchema, result: unknown): ResultOf<N> {
   const checked = v.safeParse(schema, result);
   if (!checked.success) throw misunderstood(where, describeIssues(checked.issues));

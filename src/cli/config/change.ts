@@ -4,7 +4,6 @@ import { CliError, exitCodes } from "../errors.js";
 import { agentOf, type ChangeFlags } from "../options/options.js";
 import { formatted, parseFormat, printable } from "../output/formats.js";
 import { confirm, type Terminal } from "../output/terminal.js";
-import { callConfig } from "./client.js";
 import { differenceTable, prettyDifferences } from "./show.js";
 import { readConfigFile } from "./yaml-file.js";
 
@@ -14,8 +13,7 @@ export type ConfigChangeFlags = ChangeFlags & { readonly ifVersion?: number };
 export async function runChange(request: ChangeRequest, flags: ConfigChangeFlags, terminal: Terminal): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
   const agent = await agentOf(flags);
-  const send = (dry_run: boolean, base: number | null) =>
-    callConfig(agent, "configChange", { ...request, base, dry_run });
+  const send = (dry_run: boolean, base: number | null) => agent.call("configChange", { ...request, base, dry_run });
   const isDryRun = flags.dryRun === true;
   let result = await send(isDryRun || flags.yes !== true, flags.ifVersion ?? request.base ?? null);
   if (format === "pretty" && result.changed) terminal.print(prettyDifferences(result.differences, terminal));

@@ -9,7 +9,6 @@ import { CliError, errorLines } from "../errors.js";
 import { agentOf } from "../options/options.js";
 import type { Terminal } from "../output/terminal.js";
 import { type ConfigChangeFlags, runApply } from "./change.js";
-import { fetchConfig } from "./client.js";
 import { toYaml } from "./yaml-file.js";
 
 const template = `postgresql:
@@ -23,7 +22,7 @@ export async function runEdit(flags: ConfigChangeFlags, terminal: Terminal): Pro
   const editor = process.env.VISUAL || process.env.EDITOR || (terminal.interactive ? "vi" : null);
   if (editor === null)
     throw new CliError("no-editor", "config edit needs a terminal", 'Use "pg_replica config apply FILE".');
-  const { version, document } = await fetchConfig(await agentOf(flags));
+  const { version, document } = await (await agentOf(flags)).call("configGet");
   const directory = await mkdtemp(join(tmpdir(), "pg_replica-"));
   const file = join(directory, "cluster.yaml");
   const text = Object.keys(document).length === 0 ? "" : toYaml(document);

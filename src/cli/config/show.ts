@@ -6,7 +6,6 @@ import { CliError, exitCodes } from "../errors.js";
 import { agentOf, type TargetFlags } from "../options/options.js";
 import { formatted, parseFormat, prettyTable, printable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
-import { callConfig, fetchConfig } from "./client.js";
 import { readConfigFile, toYaml } from "./yaml-file.js";
 
 export async function runShow(
@@ -17,7 +16,7 @@ export async function runShow(
   const format = parseFormat(flags.format ?? "pretty");
   if (format === "tsv") throw new CliError("bad-format", "the configuration is not a table", "Use yaml or json.");
   const agent = await agentOf(flags);
-  const { version, document } = await fetchConfig(agent, wanted);
+  const { version, document } = await agent.call("configGet", { version: wanted });
   const { node } = flags;
   if (node !== undefined && document.nodes?.[node] === undefined) memberNamed(await readView(agent), node);
   const shown = node === undefined ? document : { postgresql: nodeConfig(document, node) };
@@ -34,10 +33,11 @@ export async function runDiff(
 ): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
   const agent = await agentOf(flags);
-  const { version } = await fetchConfig(agent);
+  const { version } = await agent.call("configGet");
   const isVersion = (operand: string) => /^\d+$/.test(operand);
   const read = async (operand: string) =>
-    (await (isVersion(operand) ? fetchConfig(agent, Number(operand)) : readConfigFile(operand))).document;
+    (await (isVersion(operand) ? agent.call("configGet", { version: Number(operand) }) : readConfigFile(operand)))
+      .document;
   const firstDocument = await read(first ?? String(Math.max(0, version - 1)));
   const secondDocument = await read(second ?? String(version));
   const isProposal = first !== undefined && second === undefined && !isVersion(first);
@@ -72,7 +72,7 @@ const historyColumns = [
 
 export async function runConfigHistory(flags: TargetFlags, terminal: Terminal): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
-  const rows = await callConfig(await agentOf(flags), "revisions");
+  const rows = await (await agentOf(flags)).call("revisions");
   const pretty = () =>
     rows.length === 0
       ? "the cluster configuration has never been changed"

@@ -24,7 +24,6 @@ import {
   readView,
   type TargetOptions,
 } from "../client/agent-client.js";
-import { isUnknownCommand } from "../client/preflight.js";
 import { CliError, exitCodes } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import { formatted, parseFormat, printable } from "../output/formats.js";
@@ -165,8 +164,7 @@ export async function freshFindings(agent: AgentClient, node?: string): Promise<
   try {
     return completeFindings(parseFindings(await agent.call("check", { node })));
   } catch (error) {
-    if (!isUnknownCommand(error)) return [unchecked(error)];
-    return [unchecked("the agent that was asked is older than 0.3.0", "Run this command on an upgraded node.")];
+    return [unchecked(error)];
   }
 }
 

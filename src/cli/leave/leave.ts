@@ -63,12 +63,12 @@ export async function runLeave(flags: LeaveFlags, terminal: Terminal): Promise<v
   }
 
   const isForced = flags.force === true;
-  const planned = await decide(node, isForced, terminal);
+  const planned = await decide(node, isForced);
   const server = node.isWitness ? null : planServer(node, findNodeBindir(node.pgdata, flags.bindir));
   const scope = { agents: agentsOf(node, planned.view) };
   terminal.print(describeDeparture(node, planned, server, describeFeatures(features, server, scope)));
   if (!(await isAgreed(terminal, "leave pg_replica", consent))) return;
-  const { departure, agent } = await decide(node, isForced, terminal);
+  const { departure, agent } = await decide(node, isForced);
   if (!isDeepStrictEqual(departure, planned.departure))
     throw new CliError("not-ready", "the cluster has changed since the plan was made", "Run this command again.");
 

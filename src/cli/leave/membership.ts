@@ -22,7 +22,6 @@ import { waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodeOf, exitCodes } from "../errors.js";
 import { readState } from "../manage/force-quorum.js";
 import { holdsServer } from "../node/preconditions.js";
-import type { Terminal } from "../output/terminal.js";
 import type { LocalNode } from "../setup/local-node.js";
 import { type Departure, departureFile, readDeparture } from "./departure.js";
 
@@ -37,7 +36,7 @@ export interface Decision {
 const agentTimeoutMs = 5000;
 
 /** @param isForced leaves without the cluster's agreement, and therefore never as a writable server @throws CliError */
-export async function decide(node: LocalNode, isForced: boolean, terminal: Terminal): Promise<Decision> {
+export async function decide(node: LocalNode, isForced: boolean): Promise<Decision> {
   const { nodeId, pgdata, stateDir, isWitness } = node;
   const recorded = isWitness ? null : readDeparture(pgdata);
   if (recorded !== null && nodeId === "") return { departure: recorded, view: null };
@@ -82,7 +81,7 @@ export async function decide(node: LocalNode, isForced: boolean, terminal: Termi
     const hint = "Wait until it streams. To leave with the data that it has now, add --force.";
     throw new CliError("not-ready", `node "${nodeId}" is ${view.self.state}`, hint);
   }
-  await dryRun(agent, "remove", { node: nodeId }, terminal);
+  await dryRun(agent, "remove", { node: nodeId });
   return { departure: readOnly, view, agent };
 }
 

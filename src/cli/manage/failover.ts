@@ -63,7 +63,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
     ...(planned ? { warned: true } : {}),
     allow_data_loss: options.allowDataLoss,
   };
-  if (options.dryRun) await dryRun(agent, "failover", args, terminal);
+  if (options.dryRun) await dryRun(agent, "failover", args);
   if (!(await isAgreed(terminal, what, options, place))) return;
   const asked = async () => (await readView(agent)).history.some((entry) => isRequest(entry, before));
   const started = await propose(agent, "failover", args, { deadlineMs: options.deadlineMs, terminal, isDone: asked });
@@ -210,7 +210,7 @@ export async function runPause(
     terminal.print(paused ? "automatic failover is already paused" : "automatic failover is already on");
     return;
   }
-  if (options.dryRun) await dryRun(agent, paused ? "pause" : "resume", {}, terminal);
+  if (options.dryRun) await dryRun(agent, paused ? "pause" : "resume", {});
   if (!(await isAgreed(terminal, what, options, ` (in cluster ${view.clusterId ?? "?"})`))) return;
   const isDone = async () => (await readView(agent)).paused === paused;
   const retryOptions = { deadlineMs: pauseDeadlineMs, terminal, isDone };

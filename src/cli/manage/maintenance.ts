@@ -18,7 +18,7 @@ export async function runMaintenance(
     const hint = "Switch over to another node first: pg_replica switchover.";
     throw new CliError("is-primary", `${node} is the primary`, hint);
   }
-  if (options.dryRun) await dryRun(agent, "maintenance", { node, on }, terminal);
+  if (options.dryRun) await dryRun(agent, "maintenance", { node, on });
   const effect = on
     ? `take ${node} out for maintenance: it is not promoted, does not confirm commits, and is left out of load balancing and alerts`
     : `end the maintenance of ${node}: it may be promoted and commits may wait for it again`;

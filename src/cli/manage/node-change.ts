@@ -53,7 +53,7 @@ export async function runReinit(
   const why = source === undefined ? null : whyNotCloneSource(view, node, source);
   if (why !== null) throw new CliError("not-copyable", why, cloneSourceHint);
   const args = source === undefined ? { node } : { node, source };
-  if (options.dryRun) await whenReachable(node, terminal, () => dryRun(agent, "reinit", args, terminal));
+  if (options.dryRun) await whenReachable(node, terminal, () => dryRun(agent, "reinit", args));
   const what = `discard the data of ${node} and clone it from ${describeCloneSource(source, hasRepository(view))}`;
   if (!(await isAgreed(terminal, what, options))) return;
   const before = await whenReachable(node, terminal, async () => {

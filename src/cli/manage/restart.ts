@@ -8,12 +8,9 @@ import {
   restartReport,
   serversInService,
 } from "../../agent/operations/rolling-restart/servers.js";
-import type { RestartRequest } from "../../control/state/planned.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import type { PendingRestart } from "../../postgres/observation.js";
 import { type AgentClient, readInformedView } from "../client/agent-client.js";
-import { isUnknownCommand, preflight } from "../client/preflight.js";
-import { CliError } from "../errors.js";
 import { rethrowForCli } from "../operations/errors.js";
 import { printReport } from "../operations/progress.js";
 import { localContext, runOperation } from "../operations/run.js";
@@ -41,10 +38,10 @@ export async function runRestart(agent: AgentClient, options: RestartOptions, te
   const requestFor = (node: string) => ({ node, inPlace: node === plan.primary, timeoutMs });
   // The agent checks each step when it is requested. Check the whole plan first, so that it is not abandoned halfway.
   if (options.dryRun || options.rolling) {
-    for (const name of new Set(restarts)) await preview(agent, requestFor(name), terminal);
+    for (const name of new Set(restarts)) await agent.call("previewRestart", requestFor(name));
   }
   if (switchover !== null) {
-    await preflight(agent, { target: switchover.to }, terminal);
+    await agent.call("preflight", { target: switchover.to });
     warnOfSlots(view, switchover.to, terminal);
     warnOfArchiving(view, switchover.to, terminal);
     await warnOfUnloggedData(agent, terminal);
@@ -79,10 +76,7 @@ async function scheduleRestart(
   // The node evaluates --pending when the restart is due.
   const [node] = planRestart(view, { ...options, pendingOnly: false }).restarts;
   const request = { node, at, pendingOnly, inPlace, timeoutMs: deadlineMs };
-  await agent.call("previewRestart", request).catch((error: unknown) => {
-    if (!isUnknownCommand(error)) throw error;
-    throw new CliError("old-member", "scheduled restarts require pg_replica 0.3.0", "Upgrade the nodes first.");
-  });
+  await agent.call("previewRestart", request);
   if (!(await isAgreed(terminal, `restart ${node} at ${at}`, options))) return;
   terminal.print(String(await agent.call("scheduleRestart", request)));
 }
@@ -93,25 +87,8 @@ async function readPending(agent: AgentClient, view: NodeView, options: RestartO
     ? serversInService(view).filter((member) => member.role === "primary" || isFollowing(member))
     : view.members.filter(({ name }) => options.pendingOnly && name === options.node);
   const pending = new Map<string, PendingRestart>();
-  for (const { name } of members) {
-    try {
-      pending.set(name, await agent.call("pendingRestart", { node: name }));
-    } catch (error) {
-      if (!isUnknownCommand(error)) throw error;
-    }
-  }
+  for (const { name } of members) pending.set(name, await agent.call("pendingRestart", { node: name }));
   return pending;
-}
-
-async function preview(
-  agent: AgentClient,
-  request: RestartRequest & { node: string },
-  terminal: Terminal,
-): Promise<void> {
-  await agent.call("previewRestart", { ...request }).catch((error: unknown) => {
-    if (!isUnknownCommand(error)) throw error;
-    terminal.note(`readiness of node "${request.node}" was not checked: an agent is older than 0.3.0`);
-  });
 }
 
 /** Waits until the server has a new start time and either streams or accepts writes. Returns that node's view. */

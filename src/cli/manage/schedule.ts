@@ -17,7 +17,7 @@ export async function runSchedule(agent: AgentClient, options: ScheduleOptions, 
   const { at } = options;
   const view = await readInformedView(agent);
   checkRequest(view, { kind: "switchover", candidate: options.candidate });
-  if (options.dryRun) await dryRun(agent, "schedule", { target: options.candidate, at }, terminal);
+  if (options.dryRun) await dryRun(agent, "schedule", { target: options.candidate, at });
   await warnOfUnloggedData(agent, terminal);
   const what = `switch over from ${view.primary} to ${options.candidate ?? "the most advanced standby"} at ${at}`;
   if (!(await isAgreed(terminal, what, options))) return;
@@ -29,7 +29,7 @@ export async function runFlush(agent: AgentClient, options: ChangeOptions, termi
   if (scheduled === null) {
     throw new CliError("not-scheduled", "no switchover is scheduled", "", exitCodes.refused);
   }
-  if (options.dryRun) await dryRun(agent, "unschedule", {}, terminal);
+  if (options.dryRun) await dryRun(agent, "unschedule", {});
   const what = `cancel the switchover scheduled for ${new Date(scheduled.atMs).toISOString()}`;
   if (!(await isAgreed(terminal, what, options))) return;
   terminal.print(await agent.call("unschedule"));

@@ -3,7 +3,7 @@ import type { AgentClient } from "../client/agent-client.js";
 import type { Terminal } from "../output/terminal.js";
 
 export async function warnOfUnloggedData(agent: AgentClient, terminal: Terminal): Promise<void> {
-  // Version 0.1.0 lacks the command, and the switchover reports any other failure.
+  // The switchover itself reports a failure.
   const warning = await agent.call("unloggedWarning").catch(() => null);
   if (typeof warning === "string") terminal.note(warning);
 }

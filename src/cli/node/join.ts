@@ -20,7 +20,6 @@ import { splitHostPort } from "../client/address.js";
 import { findAgent, type TargetOptions } from "../client/agent-client.js";
 import { isMissingFile, readCredentials } from "../client/credentials.js";
 import { retry } from "../client/retry.js";
-import { fetchConfig } from "../config/client.js";
 import { CliError, describeError, exitCodeOf, exitCodes } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import { ProgressBar } from "../output/progress.js";
@@ -455,7 +454,7 @@ const withoutConfig = ["old-member", "not-authenticated"];
 async function configureNewNode(node: NewNode, bindir: string, terminal: Terminal): Promise<void> {
   const { pgdata, nodeId, from } = node;
   try {
-    const { version, document } = await fetchConfig(await findAgent({ ...node, host: from }));
+    const { version, document } = await (await findAgent({ ...node, host: from })).call("configGet");
     if (version === 0) return;
     await installBeforeFirstStart(
       { pgdata, bindir, configFile: join(pgdata, "postgresql.conf") },

@@ -19,7 +19,7 @@ export async function runCancel(
   const operation = operationIn(await readInformedView(agent), wanted);
   const { id, plan, status } = operation;
   const name = operationName(operation);
-  if (options.dryRun || !isActive(operation)) await dryRun(agent, "cancelOperation", { id }, terminal);
+  if (options.dryRun || !isActive(operation)) await dryRun(agent, "cancelOperation", { id });
   const dismissed = status === "failed" ? "failure" : status === "succeeded" ? "warning" : null;
   if (!(await isAgreed(terminal, `${dismissed ? `dismiss the ${dismissed} of` : "cancel"} ${name}`, options))) return;
   const isDone = async () => operationIn(await readView(agent), id).canceledBy !== undefined;

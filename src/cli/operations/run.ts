@@ -1,4 +1,4 @@
-/** Has the cluster run an operation, or runs its steps in this process if the cluster cannot. */
+/** Has the cluster run an operation, or runs its steps in this process if the cluster has no secret. */
 import { userInfo } from "node:os";
 import { isDeepStrictEqual } from "node:util";
 import { systemClock } from "../../agent/adapters/system-clock.js";
@@ -19,45 +19,24 @@ import { progressPrinter, requireSuccess } from "./progress.js";
 
 /** @throws CliError unless the operation succeeds */
 export async function runOperation(agent: AgentClient, plan: Plan, terminal: Terminal): Promise<void> {
-  const id = nextOperationId(await readView(agent));
-  const obstacle = await start(agent, id, plan, terminal);
-  if (obstacle === null) {
-    terminal.note(started(id));
-    requireSuccess(await follow(agent, id, plan.timeoutMs, terminal, progressPrinter(terminal)));
-  } else {
-    terminal.note(`${obstacle}, so this stops if the command is interrupted`);
-    requireSuccess(await runHere(agent, plan, terminal));
-  }
+  const id = await startOperation(agent, plan, terminal).catch((error: unknown) => {
+    if (error instanceof CliError && error.code === "not-authenticated" && definitionOf(plan).runsInCli) return null;
+    throw error;
+  });
+  if (id !== null) return requireSuccess(await follow(agent, id, plan.timeoutMs, terminal, progressPrinter(terminal)));
+  terminal.note("the cluster has no secret, so this stops if the command is interrupted");
+  requireSuccess(await runHere(agent, plan, terminal));
 }
 
-/** For a kind that does not run in the CLI. Returns the operation's ID. */
+/** Returns the operation's ID. */
 export async function startOperation(agent: AgentClient, plan: Plan, terminal: Terminal): Promise<number> {
   const id = nextOperationId(await readView(agent));
-  await start(agent, id, plan, terminal);
-  terminal.note(started(id));
-  return id;
-}
-
-const started = (id: number) => `operation ${id} has started, and continues if this command is interrupted`;
-
-/** Returns why the cluster cannot run operations, or null if this one has started. */
-async function start(agent: AgentClient, id: number, plan: Plan, terminal: Terminal): Promise<string | null> {
   const isOurs = (operation: Operation) => operation.id === id && isDeepStrictEqual(operation.plan, plan);
   const isDone = async () => (await readView(agent)).operations?.some(isOurs) === true;
-  try {
-    await propose(
-      agent,
-      "startOperation",
-      { id, plan, user: userName() },
-      { deadlineMs: plan.timeoutMs, terminal, isDone },
-    );
-    return null;
-  } catch (error) {
-    const code = error instanceof CliError && definitionOf(plan).runsInCli ? error.code : "";
-    if (code === "unknown-command" || code === "old-member") return "not every node is known to run pg_replica 0.4.0";
-    if (code === "not-authenticated") return "the cluster has no secret";
-    throw error;
-  }
+  const args = { id, plan, user: userName() };
+  await propose(agent, "startOperation", args, { deadlineMs: plan.timeoutMs, terminal, isDone });
+  terminal.note(`operation ${id} has started, and continues if this command is interrupted`);
+  return id;
 }
 
 async function runHere(agent: AgentClient, plan: Plan, terminal: Terminal): Promise<Operation> {

@@ -2,7 +2,6 @@
 import type { Command } from "commander";
 import type { DrainOptions } from "../../control/state/planned.js";
 import type { AgentClient, TargetOptions } from "../client/agent-client.js";
-import { CliError } from "../errors.js";
 import { agentOf } from "./options.js";
 import { seconds } from "./values.js";
 
@@ -33,11 +32,6 @@ export function drainOf({ drainTimeout, force }: DrainFlags): DrainOptions | und
 export async function drainingAgentOf(flags: TargetOptions & DrainFlags): Promise<AgentClient> {
   const agent = await agentOf(flags);
   if (flags.drainTimeout === undefined && flags.force === undefined) return agent;
-  const { version, self } = await (await import("../client/agent-client.js")).readView(agent);
-  // That version would ignore the options.
-  if (version === "0.1.0") {
-    throw new CliError("old-member", `node "${self.name}" cannot drain transactions`, "Upgrade pg_replica on it.");
-  }
   const drain = { drain_timeout: flags.drainTimeout ?? null, force: flags.force === true };
   const { commandNamed } = await import("../../agent/api/table.js");
   return {

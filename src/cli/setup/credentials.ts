@@ -69,8 +69,6 @@ export async function redeemToken(plan: CredentialsPlan, own: OwnCertificates, t
     certificateRequest: own.cert === null ? await createRequest(files.key) : null,
   });
   const grant = v.parse(grantSchema, result);
-  // Release 0.3.0 ignores `memberOf`.
-  if (isOtherCa && grant.memberOf !== memberOf) throw inOtherCluster(plan);
   await install(ca, { ...grant, cert: own.cert ?? grant.cert });
 }
 
@@ -87,8 +85,6 @@ async function redeemUpstreamToken(
     certificateRequest: own.cert === null ? await createRequest(files.key) : null,
   });
   const grant = v.parse(grantSchema, result);
-  if (grant.cluster.upstream === undefined)
-    throw new CliError("old-member", "the upstream runs a pg_replica older than 0.5.0", "Upgrade it first.");
   await install(ca, {
     ...grant,
     cert: own.cert ?? grant.cert,
@@ -108,7 +104,7 @@ async function ownMeta({ role, pgdata }: CredentialsPlan): Promise<Meta | null> 
   return readMeta(role === "witness" ? pgdata : (await readLocalNode(pgdata)).stateDir);
 }
 
-/** Returns null if the node has no identity, or the cluster is older than 0.5.0. Does not use up the token. */
+/** Returns null if the node has no identity. Does not use up the token. */
 export async function askIfRemoved(
   plan: CredentialsPlan,
   own: OwnCertificates,

@@ -234,15 +234,26 @@ test("a result is checked against the command's schema, and keeps the fields of 
   await assert.rejects(client.call("pause"), { code: "not-understood" });
 });
 
-test("an agent that does not know a command is reported with the release that it needs", async () => {
+test("an agent before 0.9.0 is sent no command, and the refusal names the way to upgrade", async () => {
+  const received: string[] = [];
+  let version = "";
   agent = await startFakeAgent((command) => {
-    throw new CliError("unknown-command", `unknown command "${command}"`);
+    received.push(command);
+    return command === "view" ? primaryView({ version }) : "paused";
   });
-  await assert.rejects((await findAgent({ socket: agent.path })).call("cancelSwitchover"), {
-    code: "unknown-command",
-    message: 'unknown command "cancelSwitchover"',
-    hint: "Upgrade pg_replica on that node to 0.3.0 or later.",
-  });
+  const { path: socket } = agent;
+  for (version of ["0.1.0", "0.8.0", "0.8.12"]) {
+    for (const command of ["view", "pause"] as const) {
+      await assert.rejects((await findAgent({ socket })).call(command), {
+        code: "old-member",
+        message: `node "a" runs pg_replica ${version}, but this command requires 0.9.0 or later`,
+        hint: /^Upgrade every node to 0\.9\.0 first, or stop all nodes and upgrade them together/,
+      });
+    }
+  }
+  assert(!received.includes("pause"));
+  for (version of ["0.9.0", "0.10.0", "1.0.0"])
+    assert.equal(await (await findAgent({ socket })).call("pause"), "paused");
 });
 
 test("pause and resume say so when there is nothing to do", async () => {

@@ -240,7 +240,7 @@ test("leave tells a failed election from missing members", async () => {
   const meta = { nodeName: "a", incarnation: "1", clusterId: "c", systemIdentifier: "", raftId: 1 };
   await formatStateDir(agent.directory, { format: 1, ...meta });
   const witness = { isWitness: true, nodeId: "a", stateDir: agent.directory, raftPort: 7400 } as never;
-  await assert.rejects(decide(witness, false, fakeTerminal()), { message: /cannot reach/, hint: /^Bring it/ });
+  await assert.rejects(decide(witness, false), { message: /cannot reach/, hint: /^Bring it/ });
   lastSeenMs = 100;
-  await assert.rejects(decide(witness, false, fakeTerminal()), { message: /no Raft leader/, hint: /^Wait for/ });
+  await assert.rejects(decide(witness, false), { message: /no Raft leader/, hint: /^Wait for/ });
 });

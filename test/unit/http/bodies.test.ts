@@ -19,7 +19,7 @@ test("/patroni has Patroni's keys on a primary and on a replica", () => {
   assert.equal(primary.server_version, 150018);
   assert.deepEqual(primary.xlog, { location: 0x3000148 });
   assert.deepEqual(primary.patroni, { version: "4.1.0", scope: "6b1c", name: "a" });
-  assert.deepEqual(primary.pg_replica, { version: "0.1.0" });
+  assert.deepEqual(primary.pg_replica, { version: "0.10.0" });
   assert.equal(primary.database_system_identifier, "7300000000000000001");
   assert.equal(primary.cluster_unlocked, false);
   const replica = nodeBody(standbyView());

@@ -30,7 +30,7 @@ export function fakeMember(id: number, name: string, changes: Partial<MemberView
     pendingSettings: [],
     findings: [],
     problem: null,
-    version: "0.1.0",
+    version: "0.10.0",
     upstream: primary || changes.role === "stopped" ? null : "a",
     leaseRemainingMs: primary ? 2400 : null,
     facts: factsOf(completeFindings(changes.findings ?? [])),
@@ -102,7 +102,7 @@ export function primaryView(changes: Changes = {}): NodeView {
       },
     ],
     forks: [{ token: { term: 4, index: 17 }, timeline: 3, forkLsn: "0/3000100" }],
-    version: "0.1.0",
+    version: "0.10.0",
     ...rest,
   };
 }

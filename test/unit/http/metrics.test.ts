@@ -11,7 +11,7 @@ test("a primary's metrics carry values, base units and labels", async () => {
   const text = await renderMetrics(primaryView());
   assert.equal(sample(text, "pg_replica_writable"), 'pg_replica_writable{cluster="6b1c",node="a"} 1');
   assert.match(sample(text, "pg_replica_lease_remaining_seconds") ?? "", / 2\.5$/);
-  assert.match(sample(text, "pg_replica_info") ?? "", /version="0\.1\.0",server_version="15\.18"\} 1$/);
+  assert.match(sample(text, "pg_replica_info") ?? "", /version="0\.10\.0",server_version="15\.18"\} 1$/);
   assert.match(text, /pg_replica_member_lag_bytes\{cluster="6b1c",node="a",member="b"\} 16/);
   for (const name of text.matchAll(/^# TYPE (\S+) gauge$/gm)) {
     assert.doesNotMatch(name[1] ?? "", /_(ms|kb|mb|total|count)$/, "a gauge in base units");
@@ -32,7 +32,7 @@ test("Patroni's metrics are exported with the labels scope and name", async () =
   assert.equal(sample(text, "patroni_primary"), 'patroni_primary{scope="6b1c",name="b"} 0');
   assert.equal(sample(text, "patroni_postgres_streaming"), 'patroni_postgres_streaming{scope="6b1c",name="b"} 1');
   assert.match(sample(text, "patroni_xlog_received_location") ?? "", new RegExp(` ${0x3000148}$`));
-  assert.match(sample(text, "patroni_version") ?? "", / 100$/);
+  assert.match(sample(text, "patroni_version") ?? "", / 1000$/);
 });
 
 test("each part of the version has two digits in its number", async () => {

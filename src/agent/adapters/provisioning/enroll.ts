@@ -18,7 +18,6 @@ import {
 } from "../../../transport/join-token.js";
 import { issueCertificate } from "../../../transport/pki.js";
 import { parseSecretFile } from "../../../transport/secret-text.js";
-import { submitWithNewerFields } from "../../commands/newer-fields.js";
 import { CommandError } from "../../errors.js";
 import { accepted, type CommandContext, namedMember } from "../../requests/context.js";
 import {
@@ -37,11 +36,9 @@ export async function createToken(context: CommandContext, uses: number, ttl: nu
   const issuer = await readIssuer();
   const secret = generateTokenSecret(issuer);
   const expiresMs = context.clock.wallMs() + ttl * 1000;
-  const command = { type: "createJoinToken", hash: sha256(secret), expiresMs, uses } as const;
-  const { outcome } = await submitWithNewerFields(context.submit, command, {
-    seal: recordFingerprint(command.hash, issuer),
-  });
-  accepted(context, outcome);
+  const hash = sha256(secret);
+  const seal = recordFingerprint(hash, issuer);
+  accepted(context, await context.submit({ type: "createJoinToken", hash, expiresMs, uses, seal }));
   const addresses = context
     .state()
     .members.filter(({ kind }) => kind === "data")

@@ -27,7 +27,7 @@ export interface RestartOrder {
   readonly switchover: { readonly from: string; readonly to: string } | null;
 }
 
-/** Each node's own answer. A node that runs 0.1.0 is missing, and its gossip is used instead. */
+/** Each node's own answer. For a node that was not asked, its gossip is used. */
 export type PendingByNode = ReadonlyMap<string, PendingRestart>;
 
 /** @throws OperationError if the cluster is not ready */
@@ -43,8 +43,7 @@ export function chooseOrder(view: NodeView, options: OrderOptions, pending: Pend
     const to = chooseSuccessor(view, standbys, options.candidate);
     return to === undefined ? null : { from: primary.name, to };
   };
-  // Nodes that run 0.1.0 do not support a restart in place.
-  if (loweredLimits(pending.get(primary.name)).length > 0 && standbys.every(({ name }) => pending.has(name))) {
+  if (loweredLimits(pending.get(primary.name)).length > 0) {
     const restarts = orderForLowering(primary.name, namesOf(standbys), pending, options.pendingOnly);
     return { restarts, switchover: options.candidate === null ? null : switchover() };
   }

@@ -86,7 +86,7 @@ const steps: Kind<RestartPlan, RestartBaseline>["steps"] = {
   switchover: {
     async prepare(context, step, plan) {
       const baseline = await awaitAllUp(context, step, plan);
-      // Only a failed check refuses the step. An agent that is too old or unreachable does not.
+      // Only a failed check refuses the step. An unreachable agent does not.
       await context.call("preflight", { restart: step.node }).catch((error: unknown) => {
         if (codeOf(error) === "not-ready") throw refusalOf(error);
       });

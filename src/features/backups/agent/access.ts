@@ -83,15 +83,15 @@ export interface Listing {
   }>;
   /** One for each branch of the history, oldest first. */
   readonly recoverable: ReadonlyArray<{ readonly timeline: number; readonly from: string; readonly until: string }>;
-  /** About backups that are damaged or left out. Absent before 0.5.0. */
-  readonly warnings?: readonly string[];
+  /** About backups that are damaged or left out. */
+  readonly warnings: readonly string[];
 }
 
 export interface Survey extends Listing {
   /** The number of backups that pg_replica did not take. */
   readonly foreign: number;
-  /** Why this node will work badly with the repository. Absent before 0.9.0. */
-  readonly cautions?: readonly string[];
+  /** Why this node will work badly with the repository. */
+  readonly cautions: readonly string[];
 }
 
 export interface BackupQueries {

@@ -28,7 +28,6 @@ export const inspectArchiving = command({
   result: outline<ArchiveSettings>(v.object({})),
   permission: "operate",
   runsOn: "namedNode",
-  protocol: 3,
   run: (_context, args, node: BackupCommandNode) => askWithTicket(node, args.ticket, (queries) => queries.inspect()),
 });
 
@@ -38,7 +37,6 @@ export const probeRepository = command({
   result: noResult,
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 3,
   async run(_context, probe, node: BackupCommandNode) {
     requireAuthenticated(node);
     requireValid(probe.settings);
@@ -52,7 +50,6 @@ export const surveyRepository = command({
   result: outline<Survey>(listing),
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 4,
   run(_context, args, node: BackupCommandNode) {
     requireAuthenticated(node);
     requireValid(args.settings);
@@ -65,7 +62,6 @@ export const setRepository = command({
   result: noResult,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 3,
   async run(context, { settings: repository }, node: BackupCommandNode) {
     requireAuthenticated(node);
     if (repository !== null) requireValid(repository);
@@ -81,7 +77,6 @@ export const getRepository = command({
   result: settings,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 3,
   run: requireRepository,
 });
 
@@ -96,7 +91,6 @@ export const startBackup = command({
   result: noResult,
   permission: "operate",
   runsOn: "receiver",
-  protocol: 3,
   async run(context, { id, kind, on, directory }) {
     requireRepository(context);
     const member = kind === "verify" ? namedMember(context, on) : null;
@@ -116,7 +110,6 @@ export const cancelBackup = command({
   result: noResult,
   permission: "operate",
   runsOn: "receiver",
-  protocol: 3,
   async run(context, { id, user }) {
     const message = canceledBy + requester(context, user);
     accepted(context, await context.submit({ type: "failBackupJob", id, message, isCanceled: true }));
@@ -130,7 +123,6 @@ export const listBackups = command({
   result: outline<Listing>(listing),
   permission: "operate",
   runsOn: "namedNode",
-  protocol: 3,
   run(context, args, node: BackupCommandNode) {
     requireRepository(context);
     return askWithTicket(node, args.ticket, (queries) => queries.list());
@@ -142,7 +134,6 @@ export const archiveNow = command({
   result: noResult,
   permission: "operate",
   runsOn: "namedNode",
-  protocol: 3,
   async run(context, _args, node: BackupCommandNode) {
     requireRepository(context);
     await ask(node, (queries) => queries.archiveNow());

@@ -1,7 +1,6 @@
 /** Has the primary archive its newest WAL before a restore. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { AgentClient } from "../../../cli/client/agent-client.js";
-import { CliError } from "../../../cli/errors.js";
 import { describeError } from "../../../control/errors.js";
 
 /** How long the primary's archiver may make no progress. */
@@ -20,7 +19,6 @@ export async function archiveNow(agent: AgentClient, node: string): Promise<stri
     }
     return null;
   } catch (error) {
-    if (error instanceof CliError && error.code === "unknown-command") throw error;
     return describeError(error);
   }
 }

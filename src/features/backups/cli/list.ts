@@ -41,7 +41,7 @@ export async function runList(flags: TargetFlags & RepositoryFlags, terminal: Te
           location: settings.location,
           status: [],
         };
-  const { backups, recoverable, warnings = [] } = listing;
+  const { backups, recoverable, warnings } = listing;
   for (const warning of warnings) terminal.note(printable(`warning: ${warning}`));
   const rows = backups.map((row) => ({
     ...row,

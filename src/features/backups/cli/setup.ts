@@ -66,7 +66,7 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
   const preview = await untilAnswered(() => agent.call("configChange", { patch, dry_run: true }));
   const survey = await surveyOn(agent, settings, nodes, terminal);
   const before = view.backups?.lastBackup?.label;
-  const hasBackup = isInUse && view.backups?.recoverable !== null && (survey === null || canRestore(survey, before));
+  const hasBackup = isInUse && view.backups?.recoverable !== null && canRestore(survey, before);
   const changed =
     !hasBackup ||
     preview.changed ||
@@ -76,7 +76,7 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
   const changes = [
     `keep backups and WAL in ${settings.location}`,
     ...(isInUse || view.backups === undefined ? [] : [fateOfPresentRepository(view.backups, settings)]),
-    ...(isInUse || survey === null ? [] : fateOfBackups(survey, document.backup?.keep)),
+    ...(isInUse ? [] : fateOfBackups(survey, document.backup?.keep)),
     ...absent.map((node) => `give ${node} the settings when it returns, without trying them there`),
     ...(replaced.length > 0 ? [`stop the present archiving on ${replaced.join(", ")}`] : []),
     ...("archive_mode" in parameters &&
@@ -109,23 +109,20 @@ function canRestore({ backups, recoverable }: Survey, label: string | undefined)
   return backup !== undefined && recoverable.some(({ timeline }) => timeline >= backup.timeline);
 }
 
-/** Returns what the first node sees, or null if all of them run a release before 0.5.0. */
+/** Shows each node's cautions, and returns what the first node sees. */
 async function surveyOn(
   agent: AgentClient,
   settings: RepositorySettings,
   nodes: readonly string[],
   terminal: Terminal,
-): Promise<Survey | null> {
-  let first: Survey | null = null;
+): Promise<Survey> {
+  const surveys: Survey[] = [];
   for (const node of nodes) {
-    const survey = await untilAnswered((ticket) => agent.call("surveyRepository", { node, settings, ticket })).catch(
-      (error: unknown) =>
-        error instanceof CliError && error.code === "unknown-command" ? null : Promise.reject(error),
-    );
-    for (const caution of survey?.cautions ?? []) terminal.note(printable(`warning: on ${node}, ${caution}`));
-    first ??= survey;
+    const survey = await untilAnswered((ticket) => agent.call("surveyRepository", { node, settings, ticket }));
+    for (const caution of survey.cautions) terminal.note(printable(`warning: on ${node}, ${caution}`));
+    surveys.push(survey);
   }
-  return first;
+  return surveys[0] as Survey;
 }
 
 /** The cluster restores only from the repository that it uses. */
@@ -136,7 +133,7 @@ function fateOfPresentRepository({ location, stanza }: BackupsView, next: Reposi
 
 /** For a repository that is new to the cluster. @throws CliError */
 function fateOfBackups({ backups, foreign }: Survey, keep: string | undefined): string[] {
-  // Release 0.4.0 wrote the default into the configuration.
+  // A stored configuration may hold the default although no operator chose it, so that value is no consent.
   if (foreign > 0 && keep === defaultPolicy.keep) {
     const message = `backup.keep=${keep} would remove backups in this repository that pg_replica did not take`;
     const hint = 'Run "pg_replica config unset backup.keep" first. They then stay until you set it again.';

@@ -71,7 +71,7 @@ function s3Service({ endpoint, region }: ServiceFlags): Options {
   };
 }
 
-/** The check is named although it is the default, so that a pgBackRest that lacks it is refused, also by an older agent. */
+/** The check is named although it is the default, so that a pgBackRest that lacks it is refused. */
 function sftpServer(repo: string): Store | null {
   const [, user, host, port, path = ""] = sftpPattern.exec(repo) ?? [];
   if (user === undefined || host === undefined) return null;

@@ -4,7 +4,7 @@ import * as v from "valibot";
 import { CommandError } from "../../../agent/errors.js";
 import { command } from "../../../agent/requests/command.js";
 import { nodeArg, outline } from "../../../agent/requests/schemas.js";
-import { method, type Order, type Reply, type Request } from "../state/reads.js";
+import type { Order, Reply, Request } from "../state/reads.js";
 import type { Subject } from "../state/record.js";
 
 export interface ComparedNode {
@@ -36,21 +36,13 @@ const request: v.GenericSchema<Request> = v.variant("kind", [
 const lsn = v.pipe(v.string(), v.regex(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/i));
 const order: v.GenericSchema<Order> = v.object({ after: v.optional(v.object({ timeline: oid, lsn })) });
 
-const otherMethod: Reply = {
-  kind: "unable",
-  why: "it runs another release of pg_replica than this command; finish the upgrade first",
-  isLasting: true,
-};
-
 /** A hash can reveal a row that has few possible values, so this is for administrators. */
 export const readForComparison = command({
   args: v.object({ node: nodeArg, method: v.optional(v.string()), request, order: v.optional(order) }),
   result: outline<Reply>(v.object({ kind: v.picklist(["answer", "unable"]) })),
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 4,
-  run: (_context, args, node: ComparedNode | null) =>
-    args.method === method ? withServer(node).read(args.request, args.order) : otherMethod,
+  run: (_context, args, node: ComparedNode | null) => withServer(node).read(args.request, args.order),
 });
 
 const subjects: v.GenericSchema<readonly Subject[]> = v.array(
@@ -63,6 +55,5 @@ export const recordDifferences = command({
   result: subjects,
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 4,
   run: (_context, { add, clear }, node: ComparedNode | null) => withServer(node).changeRecord(add, clear),
 });

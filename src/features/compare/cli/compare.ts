@@ -40,7 +40,8 @@ export async function runCompare(agent: AgentClient, options: CompareOptions, te
       if (add.length + clear.length > 0) unrecorded.set(node, describeError(error));
       return [];
     });
-  await requireAccess(agent, primary);
+  // Fail at once if this caller or this cluster cannot compare at all.
+  await agent.call("recordDifferences", { node: primary, add: [], clear: [] });
   const bar = new ProgressBar(terminal);
   const comparison = new Comparison({
     primary,
@@ -97,15 +98,6 @@ function within<T>(ms: number, answer: Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => reject(new Error("its agent did not answer in time")), ms);
     answer.then(resolve, reject).finally(() => clearTimeout(timer));
-  });
-}
-
-/** Fails at once if this caller or this cluster cannot compare at all. @throws CliError */
-async function requireAccess(agent: AgentClient, primary: string): Promise<void> {
-  await agent.call("recordDifferences", { node: primary, add: [], clear: [] }).catch((error: unknown) => {
-    if (!(error instanceof CliError) || error.code !== "unknown-command") throw error;
-    const message = "this node's agent or the primary's is older than 0.7.0";
-    throw new CliError("old-member", message, "Upgrade pg_replica on all nodes.");
   });
 }
 

@@ -7,9 +7,9 @@
 
 import { describeError } from "../../../control/errors.js";
 import { nextPauseMs } from "../../../control/values/backoff.js";
-import { isUnable, type Unable, unable } from "../../../control/values/unable.js";
+import { isUnable, type Unable } from "../../../control/values/unable.js";
 import { Queue } from "../../../storage/queue.js";
-import { type Answer, method, type Order, type Outcome, type Reply, type Request } from "../state/reads.js";
+import type { Answer, Order, Outcome, Reply, Request } from "../state/reads.js";
 import { Overlap } from "./overlap.js";
 
 /** Ends the comparison. What it has found until then is still true. */
@@ -35,8 +35,6 @@ const longestPauseMs = 1000;
 const longestReplayPauseMs = 100;
 /** Even with little patience, a difference gets enough rounds to be confirmed. */
 const leastAttempts = 5;
-
-const oldAgent = "its agent is older than 0.8.0";
 
 /** The requests of one sort to one node. */
 class Lane {
@@ -166,7 +164,7 @@ export class Nodes {
       const failure = this.#failures.get(node);
       if (failure !== undefined) return failure;
       const reply = await this.#options.send(node, request, order).catch(replyFor);
-      if (reply.kind === "answer") return reply.method === method ? this.#checked(node, reply) : unable(oldAgent);
+      if (reply.kind === "answer") return this.#checked(node, reply);
       if (awaitsReplay) {
         this.#laneOf(node, order).isLagging = true;
         this.overlap.wake();
@@ -191,6 +189,5 @@ function naming(node: string, outcome: Outcome): Outcome {
 }
 
 function replyFor(error: unknown): Reply {
-  const isOld = (error as { code?: unknown } | null)?.code === "unknown-command";
-  return { kind: "unable", why: isOld ? oldAgent : describeError(error), isLasting: isOld };
+  return { kind: "unable", why: describeError(error), isLasting: false };
 }

@@ -32,8 +32,6 @@ export interface ReportedDifference extends Subject {
 /** Confirming a clue takes several reads, and the remedy does not depend on their number. */
 const enoughClues = 1000;
 const exampleCount = 5;
-/** What the library of release 0.8.0 says about every sound page of an extension's index. */
-const unknownToOldLibrary = "the index's access method has no mask";
 
 export class Tally {
   /** Why the relation was not completely compared, for each standby. */
@@ -78,7 +76,6 @@ export class Tally {
       if (clue.kind === "unchecked-rows") this.uncheckedRows.add(node);
       else if (clue.kind === "unchecked-page") this.hasUncheckedPages = true;
       else if (clue.kind === "gone") this.isGone = true;
-      else if (isFromOldLibrary(clue)) this.#stopped.add(node);
       else this.#noteDifference(node, clue);
       if (concernsWhole(clue)) this.#stopped.add(node);
     }
@@ -156,10 +153,6 @@ export class Tally {
   #place() {
     return { ...this.subject, relation: this.relation?.name ?? null, is_index: this.relation?.isIndex ?? false };
   }
-}
-
-function isFromOldLibrary(clue: Clue): boolean {
-  return clue.kind === "fault" && [clue.primary, clue.standby].includes(unknownToOldLibrary);
 }
 
 function concernsWhole(clue: Clue): boolean {

@@ -2,7 +2,7 @@
 
 import type { Lsn } from "../../../control/values/lsn.js";
 
-/** Release 0.7.0 hashed the text of rows. Its requests and answers name no method, and cannot be mixed with these. */
+/** Release 0.9.0 requires this in every request and answer. */
 export const method = "pages";
 
 export const relationsPerRequest = 1000;

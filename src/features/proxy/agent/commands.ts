@@ -51,7 +51,6 @@ export const pooler = command({
   permission: "poolerKey",
   isLongPoll: true,
   runsOn: "receiver",
-  protocol: 2,
   run: (_context, args, node: { readonly poolers: { poll(args: PoolerPoll): Promise<Route> } }) =>
     node.poolers.poll(args),
 });
@@ -63,7 +62,6 @@ export const admitPooler = command({
   result: outline<Admission>(v.object({ databases: v.array(v.string()), superusers: v.array(v.string()) })),
   permission: "admin",
   runsOn: "receiver",
-  protocol: 3,
   run: admit,
 });
 
@@ -72,7 +70,6 @@ export const revokePooler = command({
   result: v.string(),
   permission: "admin",
   runsOn: "receiver",
-  protocol: 2,
   async run(context, { id }, { poolers }: { readonly poolers: { byKey(): Record<string, string[]> } }) {
     const { poolerKeys = [] } = context.state();
     const digest = poolerKeys.find((known) => poolerKeyId(known) === id);
@@ -101,7 +98,6 @@ export const hasPoolerLookup = command({
   result: v.boolean(),
   permission: "read",
   runsOn: "receiver",
-  protocol: 3,
   run: async () => true,
 });
 
@@ -110,7 +106,6 @@ export const poolerLookups = command({
   result: outline<PoolerLookup[]>(v.array(v.object({ role: v.string(), entries: v.array(v.string()) }))),
   permission: "read",
   runsOn: "receiver",
-  protocol: 3,
   run: readLookups,
 });
 

@@ -37,7 +37,6 @@ export const planRestore = command({
   result: outline<Planned | null>(v.nullable(v.object({}))),
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 3,
   async run({ state }, { id, node: _, ...wish }, { plan, search }: WithSearch) {
     if (plan === undefined) throw new CommandError("witness", "a witness has no database", "Name another node.");
     const { clusterId, promotions } = state();
@@ -77,7 +76,6 @@ export const archiveWal = command({
   result: v.object({ segment: v.string(), files: v.number() }),
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 3,
   run: (_context, { segment: given }, { server }: WithServer) =>
     withServer(async () => {
       if (given === undefined) await server.inspect("SELECT pg_current_xact_id()::text");
@@ -98,7 +96,6 @@ export const ownRoles = command({
   result: outline<OwnRole[]>(v.array(v.object({ name: v.string() }))),
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 3,
   run(context, _args, { server, config }: WithServer) {
     const { members, poolerKeys = [], clusterId, credentials } = context.state();
     const { name, replayDelayMs } = context.view().self;

@@ -53,8 +53,6 @@ export async function runClusterRestore(
   const primary = healthyPrimary(view)?.name ?? null;
   const unsent = primary === null ? "the cluster has no primary" : await archiveNow(agent, primary);
   const source = await find(wish);
-  if (wish.backup !== undefined && source.backup.label !== wish.backup)
-    throw new CliError("old-member", `node "${node}" does not support --backup`, "Upgrade pg_replica on every node.");
   if (source.systemIdentifier !== view.systemIdentifier) {
     const message = `cannot restore to ${describeTarget(target)}: the database was on PostgreSQL ${source.major} then`;
     throw new CliError(

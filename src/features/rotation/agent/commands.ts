@@ -52,7 +52,6 @@ export const rotationStatus = command({
   result: statusSchema,
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 3,
   run: (_context, _args, node: RotationNode) => readStatus(storeOf(node), node).catch(notReady),
 });
 
@@ -90,7 +89,6 @@ export const rotationStep = command({
   result: stepResultSchema,
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 3,
   async run(context, args, node: RotationNode) {
     const work = await NodeStep.begin(context, node, storeOf(node), args.step);
     const { current } = context.state();
@@ -108,7 +106,6 @@ export const confirmRotation = command({
   result: noResult,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 3,
   async run(context, { id, user }) {
     const active = activeRotation(context.state());
     if (active?.id !== id || !awaitsConfirmation(context.state()))
@@ -135,7 +132,6 @@ export const newCredentials = command({
     throw new CommandError("wrong-certificate", "a node can fetch only its own credentials");
   },
   runsOn: "receiver",
-  protocol: 3,
   async run(context, args, node: RotationNode) {
     const work = await NodeStep.begin(context, node, storeOf(node), args.step);
     return work.shareWith(namedMember(context, args.member)).catch(notReady);
@@ -148,7 +144,6 @@ export const secretInUse = command({
   result: v.string(),
   permission: "admin",
   runsOn: "receiver",
-  protocol: 3,
   run(_context, _args, node: RotationNode) {
     const store = storeOf(node);
     // The queue may still hold a step of an earlier rotation.
@@ -161,7 +156,6 @@ export const roleVerifiers = command({
   result: verifiersSchema,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 3,
   run: (_context, { roles }, node: RotationNode) => readVerifiers(node.server, roles).catch(notReady),
 });
 
@@ -170,7 +164,6 @@ export const dismissRotation = command({
   result: noResult,
   permission: "admin",
   runsOn: "receiver",
-  protocol: 3,
   async run(context, { user }) {
     accepted(context, await context.submit({ type: "dismissRotation", requestedBy: requester(context, user) }));
     return null;

@@ -35,6 +35,5 @@ export const rotationAgent: AgentFeature = {
   operation: "rotation",
   load: once(async () => (await import("./running.js")).code),
   hasLeftovers: ({ access: { credentials } }) => (credentials?.areOwn() ? credentials.areChanging() : null),
-  exposureOf: ({ id, name }, { credentials }) =>
-    credentials?.areOwn() ? { type: "exposeCredentials", id, name } : null,
+  keepsCredentials: ({ credentials }) => credentials?.areOwn() === true,
 };

@@ -27,7 +27,6 @@ export const securingStatus = command({
   result: securingStatusSchema,
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 4,
   run: (_context, _args, node: SecuringNode) => securerOf(node).status().catch(notReady),
 });
 
@@ -36,7 +35,6 @@ export const securingStep = command({
   result: stepResultSchema,
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 4,
   async run(context, args, node: SecuringNode) {
     const step = await confirmedStep(context, args.step);
     const { current } = context.state();
@@ -55,7 +53,6 @@ export const firstCredentials = command({
     throw new CommandError("wrong-certificate", "a node can fetch only its own credentials");
   },
   runsOn: "receiver",
-  protocol: 4,
   async run(context, args, node: SecuringNode) {
     const step = await confirmedStep(context, args.step);
     if (step.stage !== "share" || step.source !== node.selfName)

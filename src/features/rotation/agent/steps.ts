@@ -19,7 +19,7 @@ import type { RotationPlan, RotationStep } from "../state/operation.js";
 import { type RotationStatus, stepResultSchema } from "./commands.js";
 
 /** Any other error may pass, as a node's crash or a failover does. */
-const finalCodes = ["cannot-rotate", "not-provisioned", "unknown-node", "unknown-command"];
+const finalCodes = ["cannot-rotate", "not-provisioned", "unknown-node"];
 
 const onEveryNode = { prepare: async () => ({}), run: runEverywhere };
 

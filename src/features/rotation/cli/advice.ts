@@ -50,7 +50,7 @@ export function describeWait(status: RotationStatus | null): string {
       "Copy that file to every client that verifies the server, as with sslmode=verify-full.",
       `Copy it to server-ca.crt of every pooler that has that file, and reload the pooler. Remember those that are down.${poolers.length > 0 ? ` Connected: ${poolers.join(", ")}.` : ""}`,
       Object.keys(status?.poolers ?? {}).length > 0 &&
-        "A pooler that reaches the nodes over HTTPS learns the new CA itself. If it is down, or its controller is older than 0.5.0, generate it again with that file as --cacert, and restart the controller.",
+        "A pooler that reaches the nodes over HTTPS learns the new CA itself. If it is down, generate it again with that file as --cacert, and restart the controller.",
       `Give every client that has a certificate from the old CA one from ${rotationFiles.ca} and ${rotationFiles.caKey}.${clients.length > 0 ? ` Connected with the cluster's roles: ${describeClients(clients)}.` : ""}`,
     ]),
   ].join("\n");

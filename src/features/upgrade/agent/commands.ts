@@ -38,7 +38,6 @@ export const checkUpgrade = command({
   result: outline<NodeCheck | null>(v.nullable(v.object({ problems: v.array(v.unknown()) }))),
   permission: "admin",
   runsOn: "namedNode",
-  protocol: 3,
   run(context, { id, major, bindir, rehearses }, node: UpgradeNode) {
     requireNoOperation(context);
     const isPrimary = context.view().self.role === "primary";
@@ -52,7 +51,6 @@ export const upgradeParcel = command({
   result: v.string(),
   permission: "admin",
   runsOn: "receiver",
-  protocol: 3,
   run(context, { part }, node: UpgradeNode) {
     if (activeOperation(context.state())?.plan.kind === "majorUpgrade") return accessOf(node).parcelPart(part);
     throw new CommandError("no-operation", "no major upgrade is in progress");

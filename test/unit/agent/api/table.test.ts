@@ -8,17 +8,16 @@ import { CommandError } from "../../../../src/agent/errors.js";
 import type { Caller, CallerKind } from "../../../../src/agent/requests/access.js";
 import { command } from "../../../../src/agent/requests/command.js";
 import { noArgs } from "../../../../src/agent/requests/schemas.js";
-import { spokenProtocol } from "../../../../src/transport/handshake.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { commands } from "../commands/all-commands.js";
 import { fakeContext, runCommand } from "../commands/fake-context.js";
 
-/** `sqlGrantee` is not a superuser, and may execute pg_replica._call(). `oldLibrary` is the socket beside the 0.1.0 library. */
-type Who = CallerKind | "sqlGrantee" | "oldLibrary";
+/** `sqlGrantee` is not a superuser, and may execute pg_replica._call(). */
+type Who = CallerKind | "sqlGrantee";
 
 const trusted: readonly Who[] = ["agent", "socket", "peer"];
 const admins: readonly Who[] = [...trusted, "httpAdmin"];
-const operators: readonly Who[] = [...admins, "httpOperator", "oldLibrary"];
+const operators: readonly Who[] = [...admins, "httpOperator"];
 const readers: readonly Who[] = [...operators, "httpReader", "anonymousPeer"];
 
 /** Who may run each command. Everyone else must be refused. */
@@ -108,8 +107,8 @@ const allowed: Readonly<Record<CommandName, readonly Who[]>> = {
   securingStep: admins,
   firstCredentials: admins,
 
-  pooler: [...trusted, "oldLibrary", "anonymousPeer", "httpPooler"],
-  enroll: [...trusted, "oldLibrary", "anonymousPeer", "applicant"],
+  pooler: [...trusted, "anonymousPeer", "httpPooler"],
+  enroll: [...trusted, "anonymousPeer", "applicant"],
 };
 
 /** The error code with which each caller is refused. */
@@ -124,7 +123,6 @@ const refusals: Readonly<Record<Who, string>> = {
   httpAdmin: "not-privileged",
   httpPooler: "not-privileged",
   sqlGrantee: "must be superuser",
-  oldLibrary: "old-member",
 };
 
 const names = Object.keys(commands) as CommandName[];
@@ -136,12 +134,9 @@ const grantableInC: readonly string[] = readdirSync("extension", { recursive: tr
 
 /** It has not joined a cluster, so a command that passes the access checks ends with "starting". */
 const agent: Receiver = {
-  hasServer: true,
-  config: () => ({ nodeId: "a", httpConfigTokenFile: "" }),
   commandTarget: null,
   invite: () => Promise.reject(new CommandError("starting", "invited")),
 };
-const besideOldLibrary: Receiver = { ...agent, config: () => ({ nodeId: "a" }) };
 
 function codeOf(answer: Promise<unknown>): Promise<string> {
   return answer.then(
@@ -152,7 +147,6 @@ function codeOf(answer: Promise<unknown>): Promise<string> {
 
 async function attempt(who: Who, name: string): Promise<string> {
   if (who === "sqlGrantee") return grantableInC.includes(name) ? attempt("socket", name) : "must be superuser";
-  if (who === "oldLibrary") return codeOf(dispatch(besideOldLibrary, { kind: "socket" }, name, {}));
   const caller: Caller =
     who === "peer" || who === "anonymousPeer" ? { kind: who, certifies: () => true } : { kind: who };
   return codeOf(dispatch(agent, caller, name, {}));
@@ -178,7 +172,7 @@ test("the extension lists exactly the commands that the table marks as grantable
 });
 
 test("an entry does not compile without a permission, or as an admin command with a grant or a dry run", () => {
-  const entry = { args: noArgs, result: v.null(), runsOn: "receiver", protocol: 1, run: () => null } as const;
+  const entry = { args: noArgs, result: v.null(), runsOn: "receiver", run: () => null } as const;
   assert.equal(command({ ...entry, permission: "admin" }).permission, "admin");
   // @ts-expect-error
   command(entry);
@@ -186,11 +180,6 @@ test("an entry does not compile without a permission, or as an admin command wit
   command({ ...entry, permission: "admin", grantable: true });
   // @ts-expect-error
   command({ ...entry, permission: "admin", hasDryRun: true });
-});
-
-test("an agent without a server runs admin commands although it lacks the library's settings", async () => {
-  const witness = { ...besideOldLibrary, hasServer: false };
-  assert.equal(await codeOf(dispatch(witness, { kind: "socket" }, "createToken", {})), "allowed");
 });
 
 test("a peer can have a certificate signed only for the node that it holds one for", async () => {
@@ -207,10 +196,6 @@ test("an unknown command is refused, even if it names a property of every object
     const { context } = fakeContext(steadyCluster());
     await assert.rejects(runCommand(context, "dryRun", { command: name }), { code: "unknown-command" });
   }
-});
-
-test("no command needs a newer protocol than this release speaks", () => {
-  for (const name of names) assert(commands[name].protocol <= spokenProtocol.newest, name);
 });
 
 test("a command for another node is forwarded with its input unparsed", async () => {
@@ -245,19 +230,6 @@ test("a command for another node is forwarded with its input unparsed", async ()
     assert.equal(await runCommand(context, name, input), "the answer of b");
     assert.deepEqual(asked, [["b", name, input]]);
   }
-});
-
-test("a member that does not know a forwarded command is reported with the release that it needs", async () => {
-  const message = 'b: unknown command "pendingRestart"';
-  const askMember = () => Promise.reject(new CommandError("unknown-command", message));
-  await assert.rejects(
-    runCommand(fakeContext(steadyCluster(), { askMember }).context, "pendingRestart", { node: "b" }),
-    {
-      code: "unknown-command",
-      message,
-      hint: "Upgrade pg_replica on that node to 0.3.0 or later.",
-    },
-  );
 });
 
 test("an invalid argument is refused with the command's own code and message", async () => {
@@ -308,7 +280,6 @@ test("every operation but a rolling restart needs the admin permission", async (
     const input = { plan: { kind } };
     assert.equal(await codeOf(dispatch(agent, { kind: "socket" }, "startOperation", input)), "allowed");
     assert.equal(await codeOf(dispatch(agent, { kind: "httpOperator" }, "startOperation", input)), "not-privileged");
-    assert.equal(await codeOf(dispatch(besideOldLibrary, { kind: "socket" }, "startOperation", input)), "old-member");
   }
   const restart = { plan: { kind: "rollingRestart" } };
   assert.equal(await codeOf(dispatch(agent, { kind: "httpOperator" }, "startOperation", restart)), "allowed");

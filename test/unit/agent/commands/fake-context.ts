@@ -31,7 +31,7 @@ export function fakeContext(cluster: Cluster, { members = {}, ...overrides }: Co
       primary: holder === null ? null : nodeName(state, holder),
       members: state.members.map(({ id, name }) =>
         fakeMember(id, name, {
-          version: "0.4.0",
+          version: "0.10.0",
           role: id === holder ? "primary" : "standby",
           state: id === holder ? "running" : "streaming",
           ...members[name],

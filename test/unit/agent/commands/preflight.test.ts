@@ -26,7 +26,6 @@ interface Facts extends Pick<ContextFacts, "members"> {
 const typo = restartBlocker("configuration", "work_men", "a typo", "Fix it.");
 const blocking = (operation: Operation): Finding => ({ ...typo, blocks: [operation] });
 const noLoginTo = (peer: number): Finding => ({ ...blocking("replication"), check: "login", peer });
-const tooOld = new CommandError("unknown-command", 'unknown command "check"');
 const unreachable = new CommandError("unreachable", "connection refused");
 
 /** The agent of node a, which is the primary by default. A node tests only the logins that it is asked to test. */
@@ -78,7 +77,6 @@ describe("a readiness check", () => {
     for (const [facts, problem] of [
       [{ dead: [2] }, "not checked: the node is unreachable"],
       [{ findings: { b: unreachable } }, "not checked: connection refused"],
-      [{ findings: { b: tooOld } }, "not checked: the node is older than 0.3.0"],
     ] as const) {
       const [finding] = await runCommand(agent(facts).context, "check", { node: "b" });
       assert.deepEqual([finding?.level, finding?.problem], ["unknown", problem]);
@@ -156,11 +154,6 @@ describe("a switchover to any node", () => {
       "if the primary cannot log in to a candidate that does not answer",
       { findings: { a: [noLoginTo(3)], c: unreachable } },
       null,
-    ],
-    [
-      "if the primary cannot log in to a candidate that is too old to be checked",
-      { findings: { a: [noLoginTo(3)], c: tooOld } },
-      /"a" would fail to replicate/,
     ],
     ["in a standby cluster, where it stops no server", { cluster: standbyCluster, findings: { a: [typo] } }, null],
   ]);

@@ -3,7 +3,6 @@ import { describe, test } from "node:test";
 import type { CommandName } from "../../../../src/agent/api/table.js";
 import { moveStandbyLeader, type RoleChange } from "../../../../src/agent/commands/standby.js";
 import type { Args } from "../../../../src/agent/requests/context.js";
-import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { mayDiscard } from "../../../../src/control/standby-cluster/consent.js";
 import {
@@ -11,7 +10,7 @@ import {
   NoAnswerError,
   type RemoteServer,
 } from "../../../../src/control/standby-cluster/upstream.js";
-import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
+import type { Outcome } from "../../../../src/control/state/entries.js";
 import { refusal } from "../../../../src/control/state/outcome.js";
 import { noSlots } from "../../../../src/control/state/retention.js";
 import { restartBlocker } from "../../../../src/control/values/findings.js";
@@ -286,15 +285,6 @@ describe("promote-cluster", () => {
     });
   }
 
-  test("goes ahead without the entry's fact while a member is older than 0.8.0", async () => {
-    const cluster = standbyCluster();
-    const submit = async (command: CommandBody) =>
-      versionNeeded(command) > 4 ? refusal("old-member", "upgrade pg_replica on c") : cluster.try(command);
-    await promoting({ cluster: () => cluster, submit }).run("promoteCluster");
-    const { protocol, origin } = cluster.state;
-    assert.deepEqual([protocol, origin?.planned, origin?.from], [2, true, undefined]);
-  });
-
   test("after the upstream's demotion, reports the server's position even if the node's gossip is behind it", async () => {
     const { run } = promoting({ gossip: [{ replayLsn: "0/300" }, null, null] });
     const { lsn, lostBytes } = await run("promoteCluster");
@@ -556,12 +546,6 @@ describe("binding a demotion's offer to its successor's token", () => {
   const [older, newer] = [foreign, { ...foreign, index: 12 }];
   const servers = [remote({ standbyLeader, token: older }), remote({ token: newer }, "up2")];
   const args = { upstream: "host=up,up2" };
-  /** A cluster with a member that knows only protocol 2. */
-  const withOldMember = (cluster: Cluster): Facts => ({
-    cluster: () => cluster,
-    submit: async (command) =>
-      versionNeeded(command) > 2 ? refusal("old-member", "upgrade pg_replica on c") : cluster.try(command),
-  });
   function demotedAgain(): Cluster {
     const cluster = promoted(false);
     cluster.apply({ type: "setUpstream", from: current(cluster), upstream, discardsHistory: true, text: "" });
@@ -574,23 +558,10 @@ describe("binding a demotion's offer to its successor's token", () => {
     assert.deepEqual(released(cluster).state.standby?.handedOver?.successorToken, newer);
   });
 
-  test("demote-cluster goes ahead with a warning while a member is too old to record it", async () => {
-    const { run, cluster } = agent({ ...withOldMember(steadyCluster()), servers, args });
-    assert.match((await run("demoteCluster")).warnings.join(), /infer whether it has used .*upgrade pg_replica on c/);
-    assert.equal(released(cluster).state.standby?.handedOver?.to, "other");
-    assert.equal(cluster.state.protocol, 2);
-  });
-
   test("set-upstream keeps the token with which the cluster was demoted, however often it runs", async () => {
     const { run, cluster } = agent({ cluster: demotedAgain, servers, args });
     const began = current(cluster);
     for (const _ of [1, 2]) await run("setUpstream");
     assert.deepEqual(cluster.state.standby?.began, began);
-  });
-
-  test("set-upstream goes ahead with a warning while a member is too old to keep that token", async () => {
-    const { run, cluster } = agent({ ...withOldMember(demotedAgain()), servers, args });
-    assert.match((await run("setUpstream")).warnings.join(), /can no longer be used .*upgrade pg_replica on c/);
-    assert.equal(cluster.state.standby?.upstream.dsn, args.upstream);
   });
 });

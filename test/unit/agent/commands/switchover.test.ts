@@ -1,8 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { drainOptions, startSwitchover } from "../../../../src/agent/commands/switchover.js";
-import type { Args } from "../../../../src/agent/requests/context.js";
-import { notUnderstood } from "../../../../src/control/consensus/command-versions.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, standbyCluster } from "../../control/standby-cluster/builders.js";
 import { type ContextFacts, fakeContext, released, runCommand, switchingOver } from "./fake-context.js";
@@ -28,42 +26,10 @@ test("a drain timeout must be a number from 0 to 3600", () => {
   }
 });
 
-describe("starting a switchover", () => {
-  /** Every member speaks the given version of the peer protocol. */
-  function agent(version: number) {
-    const cluster = steadyCluster();
-    const { members } = cluster.state;
-    const speakers = { members, spoken: new Map(members.map(({ id }) => [id, version])), oldest: 1 };
-    const { context, submitted } = fakeContext(cluster, {
-      submit: async (command) => notUnderstood(command, speakers) ?? cluster.try(command),
-    });
-    const start = (args: Args) => startSwitchover(context, cluster.first, 2, args);
-    return { cluster, start, submitted };
-  }
-
-  test("an explicit failover always forces the drain", async () => {
-    const { cluster, start, submitted } = agent(2);
-    await start({ planned: false, drain_timeout: 3 });
-    assert.deepEqual(cluster.state.handover?.drain, { timeoutMs: 3000, force: true });
-    assert.equal(submitted.length, 1);
-  });
-
-  test("an explicit failover works with members that do not know drain options", async () => {
-    const { cluster, start } = agent(1);
-    await start({ planned: false });
-    assert.deepEqual([cluster.state.handover?.target, cluster.state.handover?.drain], [2, undefined]);
-  });
-
-  test("an explicit failover that is refused for another reason is not repeated", async () => {
-    const { cluster, start, submitted } = agent(2);
-    switchingOver(cluster, 3);
-    await assert.rejects(start({ planned: false }), { code: "handover-in-progress" });
-    assert.equal(submitted.length, 1);
-  });
-
-  test("a planned switchover does not drop its drain options for old members", async () => {
-    await assert.rejects(agent(1).start({ planned: true, force: true }), { code: "old-member" });
-  });
+test("an explicit failover always forces the drain", async () => {
+  const cluster = steadyCluster();
+  await startSwitchover(fakeContext(cluster).context, cluster.first, 2, { planned: false, drain_timeout: 3 });
+  assert.deepEqual(cluster.state.handover?.drain, { timeoutMs: 3000, force: true });
 });
 
 test("a switchover can be canceled until the primary has stopped", async () => {

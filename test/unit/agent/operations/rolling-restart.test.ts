@@ -26,7 +26,7 @@ test("a rolling restart does not switch over from a primary whose restart would 
   const step = { action: "switchover", node: "a", to: "b", text: "switch over" } as const;
   assert.equal(await outcomeOf(step, {}), "beginStep");
   assert.equal(await outcomeOf(step, {}, "not-ready"), "not-ready");
-  assert.equal(await outcomeOf(step, {}, "unknown-command"), "beginStep");
+  assert.equal(await outcomeOf(step, {}, "unreachable"), "beginStep");
 });
 
 test("a rolling restart does not wait for replay that only the standby's restart can resume", async () => {

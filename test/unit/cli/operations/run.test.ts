@@ -27,20 +27,18 @@ async function run(t: TestContext, answer: Parameters<typeof startFakeAgent>[0],
   return terminal.lines.filter((line) => !line.startsWith("note: "));
 }
 
-for (const code of ["unknown-command", "old-member", "not-authenticated"]) {
-  test(`the CLI runs the steps itself if the operation is refused as ${code}`, async (t) => {
-    const restarts: unknown[] = [];
-    const printed = await run(t, (command, { node, step }) => {
-      if (command === "startOperation") throw new CliError(code, "too old");
-      if (command === "view") return view;
-      if (command === "restart") return String(restarts.push(step ?? node));
-      const postmasterStartTime = String(restarts.includes(node));
-      return { ...view, self: { ...view.self, name: node, state: "streaming", postmasterStartTime } };
-    });
-    assert.deepEqual(restarts, ["b", "c"]);
-    assert.deepEqual(printed, ["b was restarted", "c was restarted"]);
+test("the CLI runs the steps itself if the cluster has no secret", async (t) => {
+  const restarts: unknown[] = [];
+  const printed = await run(t, (command, { node, step }) => {
+    if (command === "startOperation") throw new CliError("not-authenticated", "no secret");
+    if (command === "view") return view;
+    if (command === "restart") return String(restarts.push(step ?? node));
+    const postmasterStartTime = String(restarts.includes(node));
+    return { ...view, self: { ...view.self, name: node, state: "streaming", postmasterStartTime } };
   });
-}
+  assert.deepEqual(restarts, ["b", "c"]);
+  assert.deepEqual(printed, ["b was restarted", "c was restarted"]);
+});
 
 /** An agent whose operation has the given record from its start. The answer to the start is lost. */
 function recording(change: Partial<Operation>, quorum = true): Parameters<typeof startFakeAgent>[0] {

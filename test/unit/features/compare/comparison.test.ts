@@ -52,7 +52,6 @@ class Server {
   isShared = false;
   file = "";
   epoch = "1";
-  method: string | undefined = method;
   fail: (table: RelationRead) => Outcome | null = () => null;
   /** The request that fails as a whole. */
   failsAt: Request["kind"] | null = null;
@@ -62,11 +61,11 @@ class Server {
 
   /** A position in the WAL is the time at which the primary was there. */
   answer(request: Request, order: Order | undefined, nowMs: number): Reply {
-    const { isPrimary, epoch, method } = this;
+    const { isPrimary, epoch } = this;
     const replayedMs = Math.max(0, nowMs - this.lagMs);
     if (Number(order?.after?.lsn.slice(2)) > replayedMs) return { kind: "unable", why: "it lags", isLasting: false };
     const position = { timeline: 1, lsn: `0/${replayedMs}` };
-    const answer = { kind: "answer", isPrimary, epoch, position, ...(method && { method }) } as const;
+    const answer = { kind: "answer", isPrimary, epoch, position, method } as const;
     return this.refuse ?? { ...answer, ...this.#result(request) };
   }
 
@@ -337,11 +336,6 @@ test("a locked table makes no suspect, and is awaited only for the timeout", asy
   assert(elapsedMs <= 11_000, String(elapsedMs));
 });
 
-test("a standby whose agent hashes rows is left out", async () => {
-  const { equal_nodes, not_compared } = await compare(({ b }) => Object.assign(b, { method: undefined }));
-  assert.deepEqual([equal_nodes, not_compared[0]?.reason], [["c"], "its agent is older than 0.8.0"]);
-});
-
 test("an excluded table is neither read nor cleared, and neither is its index", async () => {
   const selection = { ...everything, excludedTables: ["orders"] };
   const damage = ({ b }: Servers) => Object.assign(b, { torn: [3], index: { hash: "old", lsn: "0" } });
@@ -548,16 +542,16 @@ test("a comparison of some tables asks for the rest before a re-clone", async ()
   assert.match(await adviceOf(everything), /\n2\. If the rows/);
 });
 
-test("an extension's index is checked for damage, and an older library's refusal is none", async () => {
-  const withFaults = (b: string, c: string) =>
+test("an extension's index is checked for damage", async () => {
+  const withFault = (fault: string) =>
     compare((servers) => {
       for (const server of Object.values(servers)) server.indexKind = "other-method";
-      [servers.b.indexFault, servers.c.indexFault] = [b, c];
+      servers.c.indexFault = fault;
     });
-  const old = await withFaults("the index's access method has no mask", "");
-  assert.deepEqual([old.result, old.not_compared.map(({ table }) => table)], ["equal", ["public.orders_key"]]);
-  const mixed = await withFaults("the index's access method has no mask", "invalid page");
-  assert.deepEqual([mixed.suspects, mixed.commands], [["c"], [reindex]]);
+  const sound = await withFault("");
+  assert.deepEqual([sound.result, sound.not_compared.map(({ table }) => table)], ["equal", ["public.orders_key"]]);
+  const damaged = await withFault("invalid page");
+  assert.deepEqual([damaged.suspects, damaged.commands], [["c"], [reindex]]);
 });
 
 test("the rate limit spreads the reads", async () => {

@@ -70,13 +70,9 @@ test("a removal by an older release adds no field to the state", () => {
   assert.deepEqual([cluster.state.credentials, cluster.state.protocol], [undefined, undefined]);
 });
 
-test("the removal of a member of unknown version is recorded once it is gone", async () => {
+test("remove records that the node keeps its credentials", async () => {
   const cluster = steadyCluster();
-  const isHeldBack = (command: object) => "keepsCredentials" in command;
-  const { context } = fakeContext(cluster, {
-    submit: async (command) =>
-      isHeldBack(command) ? { ok: false, code: "old-member", message: "" } : cluster.try(command),
-  });
+  const { context } = fakeContext(cluster);
   const part = () => ({ attempt: (work: () => unknown) => work() });
   const access = { credentials: { areOwn: () => true } };
   const features = new RunningFeatures({ access, part, state: () => ({}) } as never);

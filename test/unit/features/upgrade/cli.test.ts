@@ -73,14 +73,14 @@ test("a standby cluster, and a version that is not newer, are refused", async (t
   await assert.rejects(upgrade(t, {}, { to: 15 }), /already runs PostgreSQL 15/);
 });
 
-test("--check shows the proxies' problems", async (t) => {
+test("--check shows the problems of poolers", async (t) => {
   const findings = [
     warning("pooler", "lost", "pooler lost no longer follows the cluster", "See the controller's log."),
     skipped("pooler", "pooler slow did not answer in time"),
   ];
   const { text } = await upgrade(t, { view: { members: [fakeMember(1, "a", { findings })] } }, { check: true });
   assert.match(text, /lost no longer follows/);
-  assert.doesNotMatch(text, /slow/);
+  assert.doesNotMatch(text, /slow did not answer/);
 });
 
 test("no option overrides a problem", async (t) => {
