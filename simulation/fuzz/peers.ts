@@ -48,8 +48,8 @@ const apps: readonly AppMessage[] = [
   { kind: "renew", token, stampNs: "123456789" },
   { kind: "renewRefused", token, why: "not the holder" },
   { kind: "report", token, report: { kind: "unable", why: "no server" } },
-  { kind: "propose", requestId: 4, command: { type: "grant", atMs: 1, by: "a", token } },
-  { kind: "propose", requestId: 5, command: { type: "pause", atMs: 1, by: "a", paused: true } },
+  { kind: "propose", requestId: 4, term: 1, command: { type: "grant", atMs: 1, by: "a", token } },
+  { kind: "propose", requestId: 5, term: 1, command: { type: "pause", atMs: 1, by: "a", paused: true } },
   { kind: "proposed", requestId: 4, outcome: { ok: true, nodeId: 3 } },
 ];
 

@@ -52,6 +52,7 @@ import {
   lowerSettingsDuringOperation,
   operationAfterCancellation,
 } from "./operations.js";
+import { rollingUpgrade } from "./protocol.js";
 import {
   confirmingStandbyIsCopied,
   confirmingStandbyIsDown,
@@ -219,6 +220,7 @@ export const scenarios: readonly Scenario[] = [
   unrecordedOpeningRejects,
   unrecordedOpeningLocked,
   slowPrePromote,
+  rollingUpgrade,
   ...slowPromotions,
   shortDrains,
   ...hiccups,

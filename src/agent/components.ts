@@ -1,6 +1,7 @@
 /** The components of a running node, and how they are connected. */
 
 import type { AgentConfig } from "../control/config/agent-config.js";
+import { notUnderstood } from "../control/consensus/protocol.js";
 import { bracketed } from "../control/diagnosis/view.js";
 import { leaseTimings, maxRoundTripMs } from "../control/failover/lease.js";
 import { isMissed } from "../control/membership/missed.js";
@@ -18,7 +19,6 @@ import { type AttachedServer, attachedServer } from "./attached-server.js";
 import { ScheduledSwitchovers } from "./commands/schedule.js";
 import type { ConfigContext } from "./config/applier.js";
 import type { ChangedSettings } from "./config/changed-settings.js";
-import { refusalOf } from "./consensus/command-gate.js";
 import { earlyElection } from "./consensus/early-election.js";
 import { Proposer } from "./consensus/proposer.js";
 import { RaftDriver } from "./consensus/raft-driver.js";
@@ -268,6 +268,7 @@ export class Components {
     const { record, lease, hooks, volumes } = this;
     this.members = new MemberKeeper({
       ...context,
+      transport: this.transport,
       identity,
       network,
       driver,
@@ -639,8 +640,7 @@ export class Components {
       tickIntervalMs: tickIntervalMs(timings),
       compactEvery: this.#env.store.compactEvery,
       send: (message) => this.transport.sendRaft(message),
-      refusalOf: (command) =>
-        refusalOf(command, this.state(), this.selfId, this.transport.spoken()) ?? this.features.refusalOf(command),
+      refusalOf: (command) => notUnderstood(this.state(), command) ?? this.features.refusalOf(command),
       onTick: (withinMs) => this.jobs.tick(withinMs),
       onApplied: () => this.jobs.applied(),
       onReadState: (readState) => {
@@ -662,7 +662,7 @@ export class Components {
       self: { clusterId, id: this.selfId, name: this.selfName, incarnation },
       listenAddresses: this.config().listenAddresses,
       port: this.config().raftPort,
-      accepts: (peer) => acceptPeer(this.state().members, peer),
+      accepts: (peer, protocol) => acceptPeer(this.state(), peer, protocol),
       otherAddress: (id) => (this.quorumStatus.ledForMs > 0 ? null : this.peers.configuredAddress(id)),
       hasSuperseded: (other) => this.state().superseded.includes(other),
       ...reconnectDelays(leaseTimings(this.leaseMs())),

@@ -179,6 +179,7 @@ export class Jobs {
     periodic.every(2000, () => {
       if (!this.#votesOnly) this.#node.members.keepRecord();
       if (agent.hasServer) this.#node.members.keepSettings();
+      this.#node.members.keepProtocol();
     });
   }
 

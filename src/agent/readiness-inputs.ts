@@ -86,7 +86,7 @@ export function readinessInputs(
       ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs, network.isAuthenticated()).map((shown) =>
         findingOf({ cannotHandOverWal: true }, shown),
       ),
-      ...checkLagLimit({ state: driver.state, selfId, gossip: gossipTable.gossip }, lagLimits(config(), driver.state)),
+      ...checkLagLimit({ state: driver.state, selfId, gossip: gossipTable.gossip }, lagLimits(config())),
       ...checkLapses(serverStatus.observation?.lapses),
       ...checkAgentBlocks(loop.worstBlockMs, driver.state.leaseMs),
       ...checkLeaseWait(config()),

@@ -204,7 +204,7 @@ export function buildView(sources: ViewSources): NodeView {
       ...(observation?.lapses && { lapses: observation.lapses }),
       token: own.token,
       tags: memberById(state, sources.selfId)?.tags.delayed ? { ...config.tags, nofailover: true } : config.tags,
-      ...lagLimits(config, state),
+      ...lagLimits(config),
       loopAgeMs: sources.loopAgeMs,
       loopLagMs: sources.loopLagMs,
       longestStallMs: sources.longestStallMs,

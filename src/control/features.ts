@@ -14,8 +14,6 @@ import { Seam } from "./values/seam.js";
 import type { NodeView } from "./view/node-view.js";
 
 interface EntryRules<C> {
-  /** The version of the peer protocol that introduced the entry. */
-  readonly protocol: number;
   readonly fields: Omit<Shape<C>, "type" | "atMs" | "by">;
   apply(state: ControlState, command: C, place: Place): Applied;
 }

@@ -99,9 +99,8 @@ export class Connection {
     this.#enqueue({ bytes, droppable });
   }
 
-  /** @param protocol the peer's newest version */
-  sendGossip(gossip: Gossip, protocol: number): void {
-    this.#enqueue({ bytes: encodeFrame(this.gossip.encode(gossip, protocol)), droppable: true, isGossip: true });
+  sendGossip(gossip: Gossip): void {
+    this.#enqueue({ bytes: encodeFrame(this.gossip.encode(gossip)), droppable: true, isGossip: true });
   }
 
   #enqueue(frame: Waiting): void {

@@ -113,7 +113,7 @@ export class DialedConnection {
 
   /** Closes the connection, and tells the peer that this process goes on. */
   closeToReconnect(): void {
-    if (this.stage === "established") this.connection?.close(reconnectFrame(this.dialer.peerVersion));
+    if (this.stage === "established") this.connection?.close(reconnectFrame);
     else this.close();
   }
 
@@ -163,7 +163,7 @@ export class DialedConnection {
       throw credentialsError(`is ${describePeer(peer)}, and its certificate was not issued for that name`);
     }
     if (!hasAcceptedKey(socket, this.#options.credentials())) throw new HandshakeError(foreignKey);
-    const verdict = this.#options.accepts(peer);
+    const verdict = this.#options.accepts(peer, this.dialer.peerVersion);
     if (!verdict.ok) throw new HandshakeError(`is ${describePeer(peer)}, which is not accepted: ${verdict.why}`);
   }
 

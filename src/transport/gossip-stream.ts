@@ -9,9 +9,6 @@ import { FrameError } from "./frames.js";
 import type { AppMessage } from "./types.js";
 import type { MemberFrame } from "./wire.js";
 
-/** The first peer protocol with "changes" frames. */
-const changesProtocol = 4;
-
 /** Most connections need the same comparison. */
 let compared: { readonly before: Gossip; readonly now: Gossip; readonly changes: GossipChanges } | undefined;
 
@@ -19,11 +16,10 @@ export class GossipStream {
   #sent: Gossip | null = null;
   #received: Gossip | null = null;
 
-  /** @param protocol the peer's newest version */
-  encode(now: Gossip, protocol: number): MemberFrame {
+  encode(now: Gossip): MemberFrame {
     const before = this.#sent;
     this.#sent = now;
-    if (before === null || protocol < changesProtocol) return { t: "app", message: { kind: "gossip", gossip: now } };
+    if (before === null) return { t: "app", message: { kind: "gossip", gossip: now } };
     if (compared?.before !== before || compared.now !== now)
       compared = { before, now, changes: changesOf(before, now) };
     return { t: "changes", changes: compared.changes };

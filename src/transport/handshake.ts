@@ -18,11 +18,12 @@
 
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import * as v from "valibot";
+import { protocols } from "../control/consensus/protocol.js";
 import type { PeerIdentity, ProtocolRange } from "./types.js";
 
 /** The protocol versions of this program. Tests override them to imitate other releases. */
-export const spokenProtocol: ProtocolRange = (globalThis as { PG_REPLICA_PROTOCOL?: ProtocolRange })
-  .PG_REPLICA_PROTOCOL ?? { oldest: 1, newest: 5 };
+export const spokenProtocol: ProtocolRange =
+  (globalThis as { PG_REPLICA_PROTOCOL?: ProtocolRange }).PG_REPLICA_PROTOCOL ?? protocols;
 
 /** This text comes from unauthenticated peers and is logged, so it must not contain newlines or terminal controls. */
 const text = v.pipe(v.string(), v.maxLength(1024), v.regex(/^[^\p{C}\p{Zl}\p{Zp}]*$/u));
@@ -60,7 +61,7 @@ const outcomeSchema = v.variant("t", [
     t: v.literal("refused"),
     why: text,
     superseded: v.exactOptional(text),
-    /** True if the peer objects to the secret or the certificate. Absent before 0.7.0. */
+    /** True if the peer objects to the secret or the certificate. */
     credentials: v.exactOptional(v.boolean()),
   }),
 ]);
@@ -176,11 +177,14 @@ function readPreamble(
 
 const announcementOf = ({ oldest, newest }: ProtocolRange): AnnouncedVersions => [newest, oldest];
 
+/** What to do about a peer that is too old for this release. */
+export const upgradeAdvice = "upgrade every node to 0.9.0 first, or stop all nodes and upgrade them together";
+
 /** Explains why two ranges are incompatible and which node to upgrade. Returns null if they overlap. */
 export function protocolMismatch(own: ProtocolRange, peer: ProtocolRange): string | null {
   if (peer.oldest <= own.newest && own.oldest <= peer.newest) return null;
-  const old = peer.oldest > own.newest ? "this node" : "that node";
-  return `speaks ${versionsText(peer)} of the peer protocol, but this node speaks ${versionsText(own)}: upgrade pg_replica on ${old}, one release at a time`;
+  const advice = peer.oldest > own.newest ? "upgrade pg_replica on this node, one release at a time" : upgradeAdvice;
+  return `speaks ${versionsText(peer)} of the peer protocol, but this node speaks ${versionsText(own)}: ${advice}`;
 }
 
 function versionsText({ oldest, newest }: ProtocolRange): string {

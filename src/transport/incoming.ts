@@ -101,7 +101,7 @@ export class IncomingLink {
     const isStillAccepted =
       known === null || (this.#hasAcceptedSecret() && hasAcceptedKey(this.#socket, this.#options.credentials()));
     if (!isOtherTrust && isStillAccepted) return;
-    this.#replace(this.peer === null ? null : reconnectFrame(this.#acceptor.peerVersion));
+    this.#replace(this.peer === null ? null : reconnectFrame);
   }
 
   #replace(last: object | null): void {
@@ -118,13 +118,8 @@ export class IncomingLink {
     this.#connection.send(raftFrame(message));
   }
 
-  /** Before protocol 3, a dialer accepts only Raft messages in return. */
-  get isTwoWay(): boolean {
-    return this.#acceptor.peerVersion >= 3;
-  }
-
   sendApp(message: AppMessage): void {
-    if (message.kind === "gossip") this.#connection.sendGossip(message.gossip, this.#acceptor.peerVersion);
+    if (message.kind === "gossip") this.#connection.sendGossip(message.gossip);
     else this.#connection.send({ t: "app", message });
   }
 
@@ -155,7 +150,7 @@ export class IncomingLink {
     if (peer.id === self.id) refuse("claims this node's own id");
     if (!certifies(this.#socket, peer.name))
       refuse("has a certificate that was not issued for its name", "credentials");
-    const verdict = accepts(peer);
+    const verdict = accepts(peer, this.#acceptor.peerVersion);
     if (!verdict.ok) refuse(`is not accepted: ${verdict.why}`);
     // Each process has one link. Two processes with one identity could vote twice and renew each other's lease.
     const place = this.#events.placeOf(peer.id);
@@ -204,8 +199,7 @@ export class IncomingLink {
   watchSilence(): void {
     if (this.peer === null) return;
     this.#silentTicks += 1;
-    if (this.#silentTicks > this.#tuning.maxUnansweredPings * 2)
-      this.#connection.close(reconnectFrame(this.#acceptor.peerVersion));
+    if (this.#silentTicks > this.#tuning.maxUnansweredPings * 2) this.#connection.close(reconnectFrame);
   }
 
   #closeAfter(ms: number): void {

@@ -166,8 +166,7 @@ export class OutgoingLink {
 
   sendApp(message: AppMessage): void {
     if (this.#current === null) return;
-    if (message.kind === "gossip")
-      this.#current.connection?.sendGossip(message.gossip, this.#current.dialer.peerVersion);
+    if (message.kind === "gossip") this.#current.connection?.sendGossip(message.gossip);
     else this.#send({ t: "app", message }, false, message.kind);
   }
 

@@ -234,7 +234,7 @@ const appMessage: Schema<AppMessage> = v.variant("kind", [
   v.object({ kind: v.literal("walRequest"), token, fromLsn: lsn }),
   v.object({ kind: v.literal("wal"), token, fromLsn: lsn, data: v.nullable(v.string()) }),
   v.object({ kind: v.literal("dialStream") }),
-  v.object({ kind: v.literal("propose"), requestId: integer, command, term: v.exactOptional(integer) }),
+  v.object({ kind: v.literal("propose"), requestId: integer, command, term: integer }),
   v.object({ kind: v.literal("proposed"), requestId: integer, outcome }),
   v.object({ kind: v.literal("request"), requestId: integer, request: rpcRequest }),
   v.object({ kind: v.literal("response"), requestId: integer, response: rpcResponse }),

@@ -17,16 +17,16 @@ export type AppMessage =
   | { readonly kind: "renewed"; readonly token: Token; readonly stampNs: string }
   | { readonly kind: "renewRefused"; readonly token: Token; readonly why: string }
   | { readonly kind: "report"; readonly token: Token; readonly report: Report }
-  /** Sent only to a member that gossips a `walOffer`. Protocol 4. */
+  /** Sent only to a member that gossips a `walOffer`. */
   | { readonly kind: "walRequest"; readonly token: Token; readonly fromLsn: Lsn }
   /** The answer: an encoded piece of WAL, or null if that WAL is not on offer. */
   | { readonly kind: "wal"; readonly token: Token; readonly fromLsn: Lsn; readonly data: string | null }
   /** Asks a member that cannot be dialed to open the connection for a stream. Sent only if its offer has `canStream`. */
   | { readonly kind: "dialStream" }
   /** A command forwarded to the leader, which proposes it. */
-  | { readonly kind: "propose"; readonly requestId: number; readonly command: Command; readonly term?: number }
+  | { readonly kind: "propose"; readonly requestId: number; readonly command: Command; readonly term: number }
   | { readonly kind: "proposed"; readonly requestId: number; readonly outcome: Outcome }
-  /** A command for a member that cannot be dialed. Protocol 3. */
+  /** A command for a member that cannot be dialed. */
   | { readonly kind: "request"; readonly requestId: number; readonly request: RpcRequest }
   | { readonly kind: "response"; readonly requestId: number; readonly response: RpcResponse };
 
@@ -112,8 +112,11 @@ export interface TransportOptions {
   readonly port: number;
   /** Called for each connection. TLS cannot be turned on or off while the transport runs. */
   readonly credentials: () => PeerCredentials;
-  /** Whether a member with this id and incarnation is known; others are refused. */
-  readonly accepts: (peer: PeerIdentity) => { readonly ok: true } | { readonly ok: false; readonly why: string };
+  /** Whether to accept a member with this identity, whose newest version is `protocol`. */
+  readonly accepts: (
+    peer: PeerIdentity,
+    protocol: number,
+  ) => { readonly ok: true } | { readonly ok: false; readonly why: string };
   /** Returns an alternative address to try for a member, or null. */
   readonly otherAddress?: (id: NodeId) => string | null;
   /** True if force-quorum replaced that cluster with this one. Its nodes are told to stop. */

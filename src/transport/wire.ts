@@ -14,12 +14,10 @@ export type MemberFrame =
   | { readonly t: "reconnect" };
 
 /**
- * The last frame on a link that is closed for new credentials or for silence, or null if the peer does not know it.
- * Without it, the peer would conclude that this process has ended, and start an election.
+ * The last frame on a link that is closed for new credentials or for silence. Without it, the peer would conclude that this
+ * process has ended, and start an election.
  */
-export function reconnectFrame(protocol: number): MemberFrame | null {
-  return protocol >= 3 ? { t: "reconnect" } : null;
-}
+export const reconnectFrame: MemberFrame = { t: "reconnect" };
 
 export function raftFrame(message: Message): object {
   if (message.type === "AppendEntries") {

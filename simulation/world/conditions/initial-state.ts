@@ -1,5 +1,6 @@
 /** The replicated state that a simulated cluster starts with. */
 
+import { protocols } from "../../../src/control/consensus/protocol.js";
 import { applyCommand } from "../../../src/control/consensus/state.js";
 import { asStandbyCluster } from "../../../src/control/standby-cluster/apply.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
@@ -27,7 +28,14 @@ export function initialState(voters: number, leaseMs: number, knobs: ClusterKnob
   const apply = (command: CommandBody) => {
     state = applyCommand(state, { ...command, atMs: 0, by: "" }, { term: 1, index: 1 }).state;
   };
-  apply({ type: "bootstrap", clusterId: "c", ...system, leaseMs, member: newMember(1, "data") });
+  apply({
+    type: "bootstrap",
+    clusterId: "c",
+    ...system,
+    leaseMs,
+    member: newMember(1, "data"),
+    ...(knobs.oldAgents.length === 0 && { protocol: protocols.newest }),
+  });
   for (let id = 2; id <= voters; id++) {
     apply({ type: "addMember", ...system, member: newMember(id, id > voters - knobs.witnesses ? "witness" : "data") });
   }

@@ -175,6 +175,8 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     damagedOfferChance: 0,
     /** The nodes that run a release without WAL handover, and so do not see an offer. */
     withoutHandover: [] as readonly number[],
+    /** The nodes that speak only the oldest peer protocol. */
+    oldAgents: [] as readonly number[],
     /** wal_retrieve_retry_interval */
     rereadWalMs: 500,
   };

@@ -2,7 +2,7 @@
 
 import type { Network } from "../../../src/agent/environment.js";
 import { sleep, withTimeout } from "../../../src/agent/runtime/clock.js";
-import { spokenProtocol } from "../../../src/transport/handshake.js";
+import { protocols } from "../../../src/control/consensus/protocol.js";
 import type { RpcResponse, Transport, TransportEvents } from "../../../src/transport/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { Cluster } from "../cluster/cluster.js";
@@ -71,6 +71,8 @@ export function modelNetwork(cluster: Cluster, process: AgentProcess): Network {
 function modelTransport(cluster: Cluster, process: AgentProcess, events: TransportEvents): Transport {
   const { world, id } = process;
   let peers: number[] = [];
+  // An old agent also takes its peers for old, so that it never raises the protocol.
+  const isOld = (node: number) => cluster.knobs.oldAgents.includes(node);
   return {
     streams: modelStreams(cluster, process),
     start: async () => {
@@ -97,7 +99,7 @@ function modelTransport(cluster: Cluster, process: AgentProcess, events: Transpo
     failure: (peer) => (world.firewall.admits("raft", id, peer) ? null : "no answer"),
     credentialsDiffer: () => false,
     roundTripMs: () => process.knobs.roundTripMs,
-    spoken: () => new Map(peers.map((peer) => [peer, spokenProtocol.newest])),
+    spoken: () => new Map(peers.map((peer) => [peer, isOld(peer) || isOld(id) ? protocols.oldest : protocols.newest])),
     credentialsChanged: () => undefined,
     stop: async () => undefined,
   };

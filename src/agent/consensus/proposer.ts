@@ -39,11 +39,7 @@ export class Proposer {
    * committed. Submitting it again is safe, because a command either is a compare-and-set or sets a value.
    */
   submit(body: CommandBody): Promise<Outcome> {
-    const submitted = this.#submitWithin(body, this.#timeoutMs);
-    if (!("fact" in body)) return submitted;
-    // While a member is older than 0.8.0, every node finds the fact in the entry's text.
-    const { fact: _, ...older } = body;
-    return submitted.then((outcome) => (!outcome.ok && outcome.code === "old-member" ? this.submit(older) : outcome));
+    return this.#submitWithin(body, this.#timeoutMs);
   }
 
   async #submitWithin(body: CommandBody, limitMs: number): Promise<Outcome> {
@@ -102,10 +98,10 @@ export class Proposer {
 
   /**
    * Proposes a command that another member has forwarded to this node. The sender takes a command of an earlier term for
-   * dropped and repeats it, so that one is refused. Senders before 0.7.0 name no term.
+   * dropped and repeats it, so that one is refused.
    */
-  async forward(from: NodeId, requestId: number, command: Command, term?: Term): Promise<void> {
-    const isLate = term !== undefined && term !== this.driver.status().term;
+  async forward(from: NodeId, requestId: number, command: Command, term: Term): Promise<void> {
+    const isLate = term !== this.driver.status().term;
     const outcome = isLate ? otherTerm : await this.#awaitOutcome(this.driver.propose(command));
     this.transport.sendApp(from, { kind: "proposed", requestId, outcome });
   }

@@ -281,9 +281,8 @@ export class LeaderLoop {
       switchoverSinceMs: this.#switchoverSinceMs,
       openAttempts: this.#openAttempts.size,
       roundTripMs: this.#options.latency.longestMs,
-      isUnderstood: (command) => this.#options.driver.refusalOf(this.#withTimeAndAuthor(command)) === null,
       unsyncedSinceMs: this.#unsynced.sinceMs,
-      ...lagLimits(this.#options.config(), state),
+      ...lagLimits(this.#options.config()),
     };
   }
 

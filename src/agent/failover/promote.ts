@@ -186,9 +186,8 @@ export class Promoter {
     hooks.roleChanged("primary", token);
     this.#problems.forget();
     this.#options.serverMonitor.forget();
-    const opened = { type: "opened", token, timeline, forkLsn } as const;
-    let outcome = await submit({ ...opened, ...(this.#sawParent(token) && { sawParent: true }) });
-    if (!outcome.ok && outcome.code === "old-member") outcome = await submit(opened);
+    const sawParent = this.#sawParent(token);
+    const outcome = await submit({ type: "opened", token, timeline, forkLsn, ...(sawParent && { sawParent }) });
     if (!outcome.ok) log.warning(`opened was not accepted: ${outcome.message}`);
     return true;
   }
@@ -273,7 +272,7 @@ export class Promoter {
 
   /** Runs a write that the opening depends on. If it needs an operator's repair, reports the wait and returns false. */
   async unlessBlocked(token: Token, write: () => Promise<boolean>): Promise<boolean> {
-    const { lease, link, config, selfName } = this.#options;
+    const { lease, link, selfName } = this.#options;
     if (this.#options.clock.now() - this.#blockedAtMs < blockedRetryMs) return false;
     let reason: string | null = null;
     try {
@@ -284,9 +283,7 @@ export class Promoter {
       this.#blockedAtMs = this.#options.clock.now();
       this.#problems.warn(`cannot open node "${selfName}" as primary: ${reason}`);
       this.#options.serverMonitor.markStale();
-      // Allow repairs, except with the 0.1.0 library, which would log the message as invalid. Only it lacks this
-      // setting.
-      if (config().prePromoteTimeoutMs !== undefined) link.allowRepair();
+      link.allowRepair();
       return false;
     } finally {
       this.#wait = reason === null ? null : { token, reason };
@@ -341,10 +338,7 @@ export class Promoter {
     const lsn = await store.readFile(adoptionFile);
     if (!lsn) return false;
     const text = `Node ${selfName} was adopted at ${lsn} and keeps its timeline.`;
-    const command = { type: "promote", token, node: selfId, parent: null, lsn, text } as const;
-    let outcome = await submit({ ...command, adopted: true });
-    // Retry without the flag if an older member cannot decode it. The flag only spares existing standbys a re-clone.
-    if (!outcome.ok && outcome.code === "old-member") outcome = await submit(command);
+    const outcome = await submit({ type: "promote", token, node: selfId, parent: null, lsn, adopted: true, text });
     if (!outcome.ok) this.#problems.warn(`could not adopt this server: ${outcome.message}`);
     return true;
   }

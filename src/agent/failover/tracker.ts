@@ -403,11 +403,8 @@ export class Tracker {
       ...(known.timeline === undefined && isAccepted(known, source) && { acceptedUnder: token }),
       ...(failover && isNewFailover(known, failover) && { failover }),
     };
-    if (Object.keys(news).length > 0) {
-      const outcome = await submit({ ...command, ...news });
-      if (outcome.ok || outcome.code !== "old-member") return outcome.ok;
-    }
-    return timeline <= (known.timeline ?? 0) || (await submit(command)).ok;
+    const isKnown = Object.keys(news).length === 0 && timeline <= (known.timeline ?? 0);
+    return isKnown || (await submit({ ...command, ...news })).ok;
   }
 
   /** Runs one remote task at a time, and then another pass of the reconciler. `task` must not reject. */

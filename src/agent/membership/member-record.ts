@@ -2,6 +2,7 @@
 
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { declaredSettings } from "../../control/config/parameters.js";
+import { protocolChange, protocols } from "../../control/consensus/protocol.js";
 import { modeDisagreement, wantedMode } from "../../control/durability/mode.js";
 import { isDelayedStandby } from "../../control/membership/delay.js";
 import type { CommandBody } from "../../control/state/entries.js";
@@ -9,6 +10,7 @@ import type { Member } from "../../control/state/member.js";
 import { currentHolder } from "../../control/state/queries.js";
 import { checkTags, type Tags } from "../../control/state/tags.js";
 import type { ServerObservation } from "../../postgres/observation.js";
+import type { Transport } from "../../transport/types.js";
 import type { ChangedSettings } from "../config/changed-settings.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
@@ -20,7 +22,8 @@ import { describeSelf, founderId, holdsPassword, type Identity, serverMajor } fr
 export interface MemberKeeperOptions extends NodeContext {
   readonly identity: Identity;
   readonly network: Pick<Network, "hostname">;
-  readonly driver: Pick<RaftDriver, "state" | "status" | "refusalOf">;
+  readonly driver: Pick<RaftDriver, "state" | "status">;
+  readonly transport: Pick<Transport, "connected" | "spoken">;
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly changed: Pick<ChangedSettings, "has" | "hasUnsavedChange" | "takenOver">;
   readonly lease: Pick<LeaseKeeper, "settlement">;
@@ -58,7 +61,7 @@ export class MemberKeeper {
         serverMajor: serverMajor(config.server.versionNum),
         leaseMs: config.failoverTimeoutMs,
         member: wanted,
-        limitsLagByTime: true,
+        protocol: protocols.newest,
         ...(identity.upstream && { upstream: identity.upstream }),
       });
       return;
@@ -72,13 +75,21 @@ export class MemberKeeper {
       ...(!wanted.tags.nofailover && this.#delayTags(known)),
       ...(this.#options.volumes?.needsTags && { nofailover: true, noloadbalance: true }),
     };
-    const record = { ...wanted, id: meta.raftId, tags: checkTags(tags, "") };
-    const differs = (member: object) => JSON.stringify(sorted(member)) !== JSON.stringify(sorted(own));
-    // Newer tags are refused while a member runs 0.1.0, which must not hold back the other changes.
-    const { nofailover, failoverPriority, nosync, noloadbalance } = tags;
-    const compatible = { ...record, tags: { ...own.tags, nofailover, failoverPriority, nosync, noloadbalance } };
-    const member = state.protocol === undefined && differs(compatible) ? compatible : record;
-    if (differs(member)) this.#submit({ type: "updateMember", member });
+    const member = { ...wanted, id: meta.raftId, tags: checkTags(tags, "") };
+    if (JSON.stringify(sorted(member)) !== JSON.stringify(sorted(own))) this.#submit({ type: "updateMember", member });
+  }
+
+  /** On the Raft leader, moves the cluster to the newest peer protocol once every member speaks it. */
+  keepProtocol(): void {
+    const { driver, transport, selfId, readBarrier } = this.#options;
+    const { role, config } = driver.status();
+    if (role !== "leader" || !readBarrier.caughtUp || driver.state.clusterId === "") return;
+    const change = protocolChange(driver.state, config, (id) => {
+      if (id === selfId) return protocols.newest;
+      // A member that is down may return with the earlier release.
+      return transport.connected().includes(id) ? transport.spoken().get(id) : undefined;
+    });
+    if (change !== null) this.#submit(change);
   }
 
   #delayTags(known: Member): Partial<Tags> {
@@ -86,10 +97,7 @@ export class MemberKeeper {
     this.#delayMs = serverStatus?.observation?.replayDelayMs ?? this.#delayMs;
     // Until the server answers, the record stands.
     const delayMs = this.#delayMs ?? Number(known.tags.delayed === true);
-    if (!isDelayedStandby(driver.state, known.id, delayMs)) return {};
-    const member = { ...known, tags: { ...known.tags, delayed: true } };
-    const isUnderstood = driver.refusalOf({ type: "updateMember", member, atMs: 0, by: "" }) === null;
-    return { nofailover: true, ...(isUnderstood && { delayed: true }) };
+    return isDelayedStandby(driver.state, known.id, delayMs) ? { nofailover: true, delayed: true } : {};
   }
 
   #warnOfPassword(config: AgentConfig): void {

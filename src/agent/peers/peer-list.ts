@@ -1,6 +1,8 @@
 /** Which peers this node connects to, at which addresses, and which it accepts. */
 
+import { whyTooOld } from "../../control/consensus/protocol.js";
 import { bracketed } from "../../control/diagnosis/view.js";
+import type { ControlState } from "../../control/state/control-state.js";
 import type { Member } from "../../control/state/member.js";
 import { memberById } from "../../control/state/queries.js";
 import type { NodeId } from "../../raft/types.js";
@@ -48,11 +50,15 @@ export class PeerList {
   }
 }
 
-/** Checks the identity of a peer that has presented the cluster's ID and secret. Pure. */
+/** Checks the identity and the protocol version of a peer that has presented the cluster's ID and secret. Pure. */
 export function acceptPeer(
-  members: readonly Member[],
+  state: ControlState,
   peer: PeerIdentity,
+  protocol: number,
 ): { readonly ok: true } | { readonly ok: false; readonly why: string } {
+  const { members } = state;
+  const tooOld = whyTooOld(state, protocol);
+  if (tooOld !== null) return { ok: false, why: `it ${tooOld}` };
   // A node that has just joined has not replayed the membership yet, and can check only the cluster ID.
   if (members.length === 0) return { ok: true };
   const member = members.find((candidate) => candidate.id === peer.id);

@@ -1,5 +1,6 @@
 /** Answers requests from non-members: joining nodes and remote command-line clients. */
 
+import { protocols, whyTooOld } from "../../control/consensus/protocol.js";
 import { hasCaughtUp } from "../../control/failover/quorum/set-change.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { CommandBody, Outcome } from "../../control/state/entries.js";
@@ -71,7 +72,7 @@ type Request<K extends RpcRequest["kind"]> = Extract<RpcRequest, { kind: K }>;
 async function register(
   context: RpcServerContext,
   request: Request<"register">,
-  { certifies, protocol }: Pick<RpcCaller, "certifies" | "protocol">,
+  { certifies, protocol = protocols.newest }: Pick<RpcCaller, "certifies" | "protocol">,
 ): Promise<RpcResponse> {
   if (!certifies(request.member.name)) {
     return {
@@ -81,10 +82,8 @@ async function register(
       hint: `Issue a certificate with subjectAltName=DNS:${request.member.name}.`,
     };
   }
-  if (protocol !== undefined && protocol < (context.state.protocol ?? 1)) {
-    const message = `node "${request.member.name}" is too old for the features that this cluster uses: upgrade pg_replica on it`;
-    return { ok: false, code: "old-member", message };
-  }
+  const tooOld = whyTooOld(context.state, protocol);
+  if (tooOld !== null) return { ok: false, code: "old-member", message: `node "${request.member.name}" ${tooOld}` };
   const namesake = livingNamesake(context, request.member);
   if (namesake !== null) {
     return {

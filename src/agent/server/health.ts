@@ -331,7 +331,7 @@ export class HealthMonitor {
           voters: driver.status().config.voters,
           gossip,
           nowMs: clock.now(),
-          ...lagLimits(config(), state()),
+          ...lagLimits(config()),
         }),
     });
   }

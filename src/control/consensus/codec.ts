@@ -11,8 +11,8 @@ import type { Durability, SyncSet } from "../state/durability.js";
 import { noDurability } from "../state/durability.js";
 import type { Command, CoreEntry } from "../state/entries.js";
 import type { ClusterStop, Generation } from "../state/generation.js";
-import { forOlderMembers, withFact } from "../state/history-texts.js";
 import type { JoinToken, Maintenance, Member } from "../state/member.js";
+import { withFact, withStorableFacts } from "../state/older-formats.js";
 import { checkDrain } from "../state/operations/definition.js";
 import {
   checkBaseline,
@@ -50,7 +50,7 @@ export function decodeCommandType(data: Uint8Array): string {
 
 /** The state for a Raft snapshot; equal states give equal bytes. @throws ControlError `bad-state`. */
 export function encodeState(state: ControlState): Uint8Array {
-  return toBytes(checked(checkState, forOlderMembers(state), "bad-state"));
+  return toBytes(checked(checkState, withStorableFacts(state), "bad-state"));
 }
 
 /** @throws ControlError `bad-state`. */
@@ -80,6 +80,7 @@ const loss = c.object<Loss>({
 const fact = c.optional(
   c.tagged<HistoryFact>("kind", {
     drainTimeout: c.object({ kind: c.oneOf("drainTimeout") }),
+    canceledByOperator: c.object({ kind: c.oneOf("canceledByOperator") }),
     plannedSwap: c.object({ kind: c.oneOf("plannedSwap") }),
     upstreamLoss: c.object({ kind: c.oneOf("upstreamLoss") }),
     canceledRestart: c.object({ kind: c.oneOf("canceledRestart"), node: c.name }),
@@ -150,7 +151,9 @@ const commands: { readonly [K in CoreEntry["type"]]: c.Check<Command> } = {
     member: checkNewMember,
     limitsLagByTime: c.optional(c.boolean),
     upstream: c.optional(checkUpstream),
+    protocol: c.optional(c.integer(6)),
   }),
+  raiseProtocol: kind("raiseProtocol", { protocol: c.integer(6), members: c.list(nodeId) }),
   addMember: kind("addMember", {
     systemIdentifier: c.nullable(c.text),
     serverMajor: c.optional(c.nullable(c.integer(1))),
@@ -286,6 +289,8 @@ const commands: { readonly [K in CoreEntry["type"]]: c.Check<Command> } = {
   completeStep: kind("completeStep", { step: checkStepId, report: checkStepReport }),
   abortOperation: kind("abortOperation", { step: checkStepId, failure: c.nullable(checkFailure) }),
 };
+
+export const coreEntryTypes = Object.keys(commands);
 
 export const checkCommand: c.Check<Command> = c.lazy(
   stateFeatures.derive(() => {

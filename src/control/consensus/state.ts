@@ -38,6 +38,7 @@ import type { ControlState } from "../state/control-state.js";
 import { tokenAt } from "../state/control-state.js";
 import type { Command, CoreEntry } from "../state/entries.js";
 import type { Member } from "../state/member.js";
+import { withImpliedProtocol } from "../state/older-formats.js";
 import {
   type Applied,
   accept,
@@ -58,8 +59,8 @@ import type { Promotion } from "../state/promotion.js";
 import { currentHolder, isElectable, memberById, nodeName, promotionsKept, showToken } from "../state/queries.js";
 import { checkTags } from "../state/tags.js";
 import { formatToken, tokensEqual } from "../values/token.js";
-import { versionNeeded } from "./command-versions.js";
 import { applyFeatureEntry, withFeatureEffects } from "./feature-entries.js";
+import { raiseProtocol } from "./protocol.js";
 
 /** Shortest lease that may be committed (docs/internals/decisions.md D6). */
 const minimumLeaseMs = 500;
@@ -70,9 +71,7 @@ const minimumLeaseMs = 500;
  */
 export function applyCommand(state: ControlState, command: Command, place: Place): Applied {
   const applied = withFeatureEffects(state, command, place, dispatch(state, command, place));
-  const protocol = versionNeeded(command);
-  if (applied.state === state || protocol <= (state.protocol ?? 1)) return applied;
-  return { ...applied, state: { ...applied.state, protocol } };
+  return applied.state === state ? applied : { ...applied, state: withImpliedProtocol(applied.state, command) };
 }
 
 /**
@@ -97,6 +96,8 @@ function dispatch(state: ControlState, command: Command, place: Place): Applied 
   switch (command.type) {
     case "bootstrap":
       return bootstrap(state, command, place);
+    case "raiseProtocol":
+      return raiseProtocol(state, command, place);
     case "addMember":
       return addMember(state, command, place);
     case "updateMember":
@@ -208,6 +209,7 @@ function bootstrap(state: ControlState, command: CommandOf<"bootstrap">, place: 
     leaseCeilingMs: command.leaseMs,
     nextNodeId: id + 1,
     members: [{ id, ...command.member }],
+    ...(command.protocol && { protocol: command.protocol }),
     ...(command.limitsLagByTime && { limitsLagByTime: true }),
   };
   const { upstream } = command;

@@ -1,7 +1,7 @@
 /** Supplies the facts that older agents report only in their findings and messages. */
 
 import type { Gossip } from "../peers/gossip.js";
-import { withFact } from "../state/history-texts.js";
+import { withFact } from "../state/older-formats.js";
 import { type Finding, factsOf } from "../values/findings.js";
 import { mergeFacts, type NodeFacts } from "../values/node-facts.js";
 import type { MemberView, NodeView } from "../view/node-view.js";

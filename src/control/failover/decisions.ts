@@ -56,8 +56,6 @@ export interface LeaderInput extends LagLimits, SilenceInput {
   readonly firstReportMs: Millis | null;
   /** The number of consecutive promotions that were retried because the node did not become writable. */
   readonly openAttempts: number;
-  /** Whether every member's release can apply the command; true if omitted. */
-  readonly isUnderstood?: (command: CommandBody) => boolean;
   /** `trackUnsynced`: when each data node stopped streaming from the current primary. */
   readonly unsyncedSinceMs: ReadonlyMap<NodeId, Millis>;
 }

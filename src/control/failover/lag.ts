@@ -26,14 +26,12 @@ export interface LagLimits {
 export const defaultLagBytes = 1024 * 1024;
 const defaultLagTimeMs: Millis = 10_000;
 
-/** Returns the limits that apply: those that are set, or else the default of the release that created the cluster. */
+/** Returns the limits that apply: those that are set, or else the default age. */
 export function lagLimits(
   config: Pick<AgentConfig, "maximumLagOnFailover" | "hasDefaultLagSize" | "maximumLagTimeMs">,
-  state: Pick<ControlState, "limitsLagByTime">,
 ): Required<LagLimits> {
   const { maximumLagOnFailover, hasDefaultLagSize, maximumLagTimeMs } = config;
-  const isByTime = hasDefaultLagSize && (maximumLagTimeMs !== undefined || state.limitsLagByTime === true);
-  return isByTime
+  return hasDefaultLagSize
     ? { maximumLagOnFailover: -1, maximumLagTimeMs: maximumLagTimeMs ?? defaultLagTimeMs }
     : { maximumLagOnFailover, maximumLagTimeMs: maximumLagTimeMs ?? -1 };
 }

@@ -5,7 +5,7 @@
 
 import type { NodeId } from "../../raft/types.js";
 import type { ControlState } from "../state/control-state.js";
-import { lastStandbyToken } from "../state/history-texts.js";
+import { lastStandbyToken } from "../state/older-formats.js";
 import type { Report } from "../state/promotion.js";
 import type { Origin } from "../state/standby.js";
 import { compareLsn } from "../values/lsn.js";

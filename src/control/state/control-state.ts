@@ -29,7 +29,7 @@ export interface HistoryEntry {
 
 /** What decisions need to know of an entry, apart from its kind. */
 export type HistoryFact =
-  /** Why a switchover was canceled. "canceledByOperator" is added on decoding, and is never stored. */
+  /** Why a switchover was canceled. */
   | { readonly kind: "drainTimeout" | "canceledByOperator" }
   /** A standby cluster was promoted, with all of the upstream's WAL or by force. */
   | { readonly kind: "plannedSwap" | "upstreamLoss" }
@@ -55,7 +55,7 @@ export interface Unapplied {
 
 export interface CoreState {
   readonly format: 1;
-  /** The newest peer protocol that an applied command has needed, and so every member speaks. Absent while it is 1. */
+  /** A version of the peer protocol that every member speaks. It is absent or too low in an older cluster, so ask `protocolOf`. */
   readonly protocol?: number;
   readonly clusterId: string;
   /** This and `serverMajor` are those of the current generation. */
@@ -98,7 +98,7 @@ export interface CoreState {
   readonly origin?: Origin;
   /** Added to the Raft term in new tokens, so that they are newer than the markers of a former upstream. */
   readonly termOffset?: number;
-  /** True if the default lag limit is an age. Absent in a cluster created before 0.5.0, where it is a size. */
+  /** Only members of 0.9.0 read this. Their default lag limit is a size without it. */
   readonly limitsLagByTime?: boolean;
   readonly paused: boolean;
   /** A scheduled switchover from the promotion `from`. It is dropped when another node becomes writable. */

@@ -39,7 +39,11 @@ export type CoreEntry =
       readonly limitsLagByTime?: boolean;
       /** Founds a standby cluster. */
       readonly upstream?: Upstream;
+      /** See `ControlState.protocol`. */
+      readonly protocol?: number;
     }
+  /** Each of `members` has announced this version of the peer protocol. Refused if another node has joined since. */
+  | { readonly type: "raiseProtocol"; readonly protocol: number; readonly members: readonly NodeId[] }
   | {
       readonly type: "addMember";
       /** Null for a witness, which has no server. */

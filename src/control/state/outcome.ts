@@ -4,7 +4,7 @@ import type { LogIndex, NodeId, Term } from "../../raft/types.js";
 import type { Token } from "../values/token.js";
 import type { ControlState } from "./control-state.js";
 import type { Command, Outcome } from "./entries.js";
-import { withFact } from "./history-texts.js";
+import { withFact } from "./older-formats.js";
 import type { Loss } from "./promotion.js";
 import { memberById, showToken, whyNotElectable } from "./queries.js";
 

@@ -1,7 +1,7 @@
 /** The tags of a member. To add one, see docs/contributing/declarations.md. */
 import * as c from "../values/check.js";
 
-/** An optional tag is absent unless it is set, because a member with an older protocol would reject it. */
+/** An optional tag is absent unless it is set. */
 export interface Tags {
   /** Never promoted. */
   readonly nofailover: boolean;
@@ -21,26 +21,24 @@ export interface Tags {
   readonly custom?: Readonly<Record<string, string>>;
 }
 
-/** How each tag is checked, and the peer protocol that introduced it. The log stores the tags in this order. */
-const declarations: { readonly [K in keyof Required<Tags>]: { check: c.Check<Tags[K]>; protocol: number } } = {
-  nofailover: { check: c.boolean, protocol: 1 },
-  failoverPriority: { check: c.integer(Number.MIN_SAFE_INTEGER), protocol: 1 },
-  nosync: { check: c.boolean, protocol: 1 },
-  noloadbalance: { check: c.boolean, protocol: 1 },
-  site: { check: c.optional(c.name), protocol: 2 },
-  novote: { check: c.optional(c.boolean), protocol: 2 },
-  replicatefrom: { check: c.optional(c.name), protocol: 2 },
-  delayed: { check: c.optional(c.boolean), protocol: 4 },
-  custom: { check: c.optional(c.record(c.text)), protocol: 2 },
+/** The log stores the tags in this order. */
+const shape: c.Shape<Tags> = {
+  nofailover: c.boolean,
+  failoverPriority: c.integer(Number.MIN_SAFE_INTEGER),
+  nosync: c.boolean,
+  noloadbalance: c.boolean,
+  site: c.optional(c.name),
+  novote: c.optional(c.boolean),
+  replicatefrom: c.optional(c.name),
+  delayed: c.optional(c.boolean),
+  custom: c.optional(c.record(c.text)),
 };
 
-export const declaredTags = Object.entries(declarations).map(([name, tag]) => ({ name, ...tag }));
+export const checkTags = c.object<Tags>(shape);
 
-export const checkTags = c.object(
-  Object.fromEntries(declaredTags.map(({ name, check }) => [name, check])) as c.Shape<Tags>,
-);
+export const tagNames = Object.keys(shape);
 
 /** Leaves out the tags that only a newer library knows. */
 export function knownTags(tags: Readonly<Record<string, unknown>>): unknown {
-  return Object.fromEntries(declaredTags.map(({ name }) => [name, tags[name]]));
+  return Object.fromEntries(tagNames.map((name) => [name, tags[name]]));
 }

@@ -111,7 +111,7 @@ test("a gap in the archive has the same fact whether or not every member can dec
     assert.deepEqual(after("notice", text).history.at(-1)?.fact, fact ?? null);
 });
 
-test("an operator's cancellation has its fact in every protocol, and no snapshot stores that", () => {
+test("an operator's cancellation has its fact in every protocol, but a snapshot of protocol 5 does not store that", () => {
   const state = { ...after("cancelHandover", texts.canceledByOperator), protocol: 5 };
   const snapshot = encodeState(state);
   assert.doesNotMatch(new TextDecoder().decode(snapshot), /canceledByOperator/);

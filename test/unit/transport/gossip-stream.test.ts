@@ -50,14 +50,11 @@ test("gossip arrives whole on the receiver's own link", async (t) => {
   );
 });
 
-test("a peer of protocol 4 gets only the changed fields, and an older one gets all", () => {
-  const second = (protocol: number) => {
-    const stream = new GossipStream();
-    stream.encode(gossip(1, { task: "a", unheard: [3] }), protocol);
-    return stream.encode(gossip(1, { atMs: 7, unheard: [3] }), protocol);
-  };
-  assert.deepEqual(second(4), { t: "changes", changes: { set: { atMs: 7 }, unset: ["task"] } });
-  assert.deepEqual(second(3), { t: "app", message: messageOf({ atMs: 7, unheard: [3] }) });
+test("a peer gets only the changed fields", () => {
+  const stream = new GossipStream();
+  stream.encode(gossip(1, { task: "a", unheard: [3] }));
+  const second = stream.encode(gossip(1, { atMs: 7, unheard: [3] }));
+  assert.deepEqual(second, { t: "changes", changes: { set: { atMs: 7 }, unset: ["task"] } });
 });
 
 test("a change that a full send queue drops arrives with the next round", async (t) => {
@@ -75,12 +72,12 @@ test("a change that a full send queue drops arrives with the next round", async 
   const socket = connect((server.address() as AddressInfo).port, "127.0.0.1");
   const sender = new Connection(socket, 5000, { onFrame: assert.fail, onEnd: () => undefined });
   t.after(() => sender.close());
-  sender.sendGossip(gossip(1), 4);
+  sender.sendGossip(gossip(1));
   await waitForTransport("the first round", () => heard.length > 0);
   const task = "x".repeat(2000);
-  for (const atMs of [1, 2]) sender.sendGossip(gossip(1, { task, atMs }), 4);
+  for (const atMs of [1, 2]) sender.sendGossip(gossip(1, { task, atMs }));
   sender.send({ t: "ping", filler: "x".repeat(4000) }, true);
-  sender.sendGossip(gossip(1, { task, atMs: 3 }), 4);
+  sender.sendGossip(gossip(1, { task, atMs: 3 }));
   await waitForTransport("another round", () => heard.length > 1);
   assert.deepEqual(heard, [{}, { task, atMs: 3 }].map(messageOf));
 });

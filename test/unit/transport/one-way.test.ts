@@ -4,11 +4,11 @@ import { ReturnCalls } from "../../../src/agent/peers/return-calls.js";
 import type { AppMessage, RpcRequest } from "../../../src/transport/types.js";
 import { SteppedClock } from "../agent/stepped-clock.js";
 import { steadyCluster } from "../control/fixtures.js";
-import { freePort, type NodeSettings, startNode, waitForTransport } from "./helpers.js";
+import { freePort, startNode, waitForTransport } from "./helpers.js";
 
 /** Node 2 dials node 1, but node 1 has a dead address for it. */
-async function oneWayPair(t: TestContext, hidden: NodeSettings = {}) {
-  const [a, b] = [await startNode(t, 1), await startNode(t, 2, hidden)];
+async function oneWayPair(t: TestContext) {
+  const [a, b] = [await startNode(t, 1), await startNode(t, 2)];
   a.transport.setPeers([{ id: 2, address: `127.0.0.1:${await freePort()}` }]);
   b.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
   await waitForTransport("one link", () => a.transport.spoken().has(2) && a.transport.failure(2) !== null);
@@ -24,15 +24,6 @@ test("one link carries both directions, whatever the size of a message", async (
   a.transport.sendApp(2, large);
   await waitForTransport("the message", () => b.app.length > 0);
   assert.deepEqual([b.app, b.problems], [[{ from: 1, message: large }], []]);
-});
-
-test("a peer of protocol 2 gets only Raft messages on its own link", async (t) => {
-  const { a, b } = await oneWayPair(t, { protocol: { oldest: 1, newest: 2 } });
-  assert.deepEqual(a.transport.connected(), []);
-  a.transport.sendApp(2, large);
-  a.transport.sendRaft({ type: "HeartbeatResponse", from: 1, to: 2, term: 1, round: 0 });
-  await waitForTransport("the Raft message", () => b.raft.length > 0);
-  assert.deepEqual(b.app, []);
 });
 
 test("a command reaches a member that cannot be dialed, under the caller's name only", async () => {

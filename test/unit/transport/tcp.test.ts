@@ -145,7 +145,7 @@ it("HTTP, PostgreSQL and TLS clients and oversize frames are identified and disc
     [Buffer.from([0x16, 0x03, 0x01, 0x02, 0x00, 0x01]), /looks like TLS/],
     [oversize, /another protocol/],
     [encodeFrame({ t: "hello", magic: "other" }), /does not speak the pg_replica protocol/],
-    [encodeFrame({ t: "hello", magic: "pg_replica", protocol: 99 }), /version 99 .* this node speaks versions? 1/],
+    [encodeFrame({ t: "hello", magic: "pg_replica", protocol: 99 }), /version 99 .* this node speaks versions 5/],
   ];
   for (const [bytes, pattern] of cases) {
     const { socket, closed } = await stranger(t, a.port);
@@ -468,9 +468,9 @@ it("a command to join arrives with every field", async (t) => {
     serverMajor: 15,
     member,
   };
-  a.transport.sendApp(2, { kind: "propose", requestId: 1, command });
+  a.transport.sendApp(2, { kind: "propose", requestId: 1, command, term: 1 });
   await waitForTransport("the message", () => b.app.length === 1);
-  assert.deepEqual(b.app[0]?.message, { kind: "propose", requestId: 1, command });
+  assert.deepEqual(b.app[0]?.message, { kind: "propose", requestId: 1, command, term: 1 });
 });
 
 it("R38: a non-member gets its responses on the connection that it opened", async (t) => {

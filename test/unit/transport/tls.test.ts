@@ -192,20 +192,6 @@ it("the secret is replaced while the nodes are connected, and the old one is rej
   await waitForTransport("a real disconnect to be reported", () => b.disconnects.length === 1);
 });
 
-it("a peer of protocol 2 gets no unknown frame when a secret is withdrawn", async (t) => {
-  const [old, next] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
-  let secrets = [old, next];
-  const a = await startNode(t, 1, { credentials: () => ({ secrets, tls: null }) });
-  const b = await startNode(t, 2, {
-    credentials: () => ({ secrets: [old, next], tls: null }),
-    protocol: { oldest: 1, newest: 2 },
-  });
-  await connectPair(a, b);
-  secrets = [next];
-  a.transport.credentialsChanged();
-  await waitForTransport("the peer to see a plain disconnect", () => b.disconnects.length > 0);
-});
-
 it("certificates and the CA are replaced while the nodes are connected, and the old CA is rejected afterwards", async (t) => {
   const [old, next] = [authority(t), authority(t)];
   const held = new Map<number, TlsFiles>();

@@ -58,7 +58,7 @@ export function setChange(input: LeaderInput): LeaderAction | null {
   if (!renews(input)) return null;
   if (input.gossip.get(holder)?.gossip.unresponsive === true) return null;
   const policy = quorumPolicy(state);
-  const wanted = policy === undefined ? wantedSet(input, holder) : wantedUnder(policy, input, holder, current);
+  const wanted = policy === undefined ? wantedSet(input, holder) : wantedUnder(policy, input, holder);
   if (wanted === null) return null;
   // Do not let a primary that may be unreachable commit alone, because no standby could then replace it
   // (`unreachable.ts`).
@@ -123,7 +123,7 @@ function isProvable({ unsyncedSinceMs }: LeaderInput, holder: NodeId, { members,
  * therefore leaves at once. Standbys may enter as learners and before the primary opens, because a `strict` policy forbids
  * the primary to commit alone.
  */
-function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId, token: Token): SyncSet | null {
+function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId): SyncSet | null {
   const { state, raft, gossip, now } = input;
   const primary = memberById(state, holder);
   if (primary === undefined) return null;
@@ -143,7 +143,7 @@ function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId, t
   if (set !== null && !hasFailedTwice && (set.acks > 0 || hasWorkingMajority(input))) return set;
   if (keepsPolicy(state, primary, present)) return null;
   const awaited = strongestSet(policy, primary, able, raft.voters) ?? setDespiteTags(state, policy, primary);
-  if (awaited !== null && input.isUnderstood?.(changeTo(state, token, awaited)) !== false) return awaited;
+  if (awaited !== null) return awaited;
   // Fall back to local standbys if no set can satisfy the policy. After force-quorum, there may be no member in another
   // site.
   return strongestSet({ ...policy, second_site: "preferred", strict: true }, primary, available, raft.voters);

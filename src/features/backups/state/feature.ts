@@ -48,11 +48,11 @@ declare module "../../../control/state/config.js" {
 
 export const backupsState: StateFeature = {
   entries: {
-    setRepository: { protocol: 3, fields: backupCommandFields.setRepository, apply },
-    startBackupJob: { protocol: 3, fields: backupCommandFields.startBackupJob, apply },
-    finishBackupJob: { protocol: 3, fields: backupCommandFields.finishBackupJob, apply },
-    failBackupJob: { protocol: 3, fields: backupCommandFields.failBackupJob, apply },
-    recordBackupRange: { protocol: 3, fields: backupCommandFields.recordBackupRange, apply },
+    setRepository: { fields: backupCommandFields.setRepository, apply },
+    startBackupJob: { fields: backupCommandFields.startBackupJob, apply },
+    finishBackupJob: { fields: backupCommandFields.finishBackupJob, apply },
+    failBackupJob: { fields: backupCommandFields.failBackupJob, apply },
+    recordBackupRange: { fields: backupCommandFields.recordBackupRange, apply },
   },
   field: { name: "backups", after: "archive", check: checkBackupState },
   gossipField: "backup",

@@ -29,7 +29,7 @@ declare module "../../../control/view/node-view.js" {
 }
 
 export const poolerState: StateFeature = {
-  entries: { poolerKey: { protocol: 2, fields: { digest: c.name, valid: c.boolean }, apply: setPoolerKey } },
+  entries: { poolerKey: { fields: { digest: c.name, valid: c.boolean }, apply: setPoolerKey } },
   field: { name: "poolerKeys", after: "limitsLagByTime", check: c.list(c.name) },
   afterForceQuorum(state, revokesKeys) {
     const { poolerKeys: _, ...withoutKeys } = state;

@@ -31,12 +31,11 @@ declare module "../../../control/view/node-view.js" {
 export const rotationState: StateFeature = {
   entries: {
     exposeCredentials: {
-      protocol: 3,
       fields: { id: c.integer(1), name: c.name },
       apply: (state, command) => accept(withRemovedNode(state, command)),
     },
-    rotationProgress: { protocol: 3, fields: { step: checkStepId }, apply: rotationProgress },
-    dismissRotation: { protocol: 3, fields: { requestedBy: c.text }, apply: dismissRotation },
+    rotationProgress: { fields: { step: checkStepId }, apply: rotationProgress },
+    dismissRotation: { fields: { requestedBy: c.text }, apply: dismissRotation },
   },
   field: { name: "credentials", after: "operations", check: checkCredentialRecord, alsoChanges: ["joinTokens"] },
   operations: { rotation },

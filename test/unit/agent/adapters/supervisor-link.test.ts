@@ -8,7 +8,7 @@ import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import * as v from "valibot";
 import { configSchema } from "../../../../src/agent/adapters/supervisor-link.js";
-import { declaredTags } from "../../../../src/control/state/tags.js";
+import { tagNames } from "../../../../src/control/state/tags.js";
 import { waitFor } from "../../../harness/wait.js";
 import { tags } from "../../control/fixtures.js";
 
@@ -72,7 +72,7 @@ test("only the log lines that the supervisor had not handled at its exit go to s
 test("the library reads and sends every tag that an operator can set, and no other", () => {
   const guc = readFileSync("extension/config/guc.c", "utf8");
   const found = (pattern: RegExp) => new Set(guc.match(pattern));
-  const sent = declaredTags.map(({ name }) => name).filter((name) => name !== "delayed");
+  const sent = tagNames.filter((name) => name !== "delayed");
   assert.deepEqual(found(/(?<=\(json, ")\w+/g), new Set(["tags", ...sent]));
   // The site has its own setting, and custom tags have a prefix.
   const named = sent.filter((name) => name !== "site" && name !== "custom");

@@ -167,28 +167,12 @@ test("a command is not sent again after its caller has been told of a timeout", 
   assert.equal(sent.length, 2);
 });
 
-test("a leader refuses a command that was sent in an earlier term, and accepts one without a term", async () => {
+test("a leader refuses a command that was sent in an earlier term", async () => {
   const { made, status, sent, proposed } = proposer([]);
   const command: Command = { ...removal, atMs: 1, by: "b" };
   status.term = 3;
-  for (const term of [2, 3, undefined]) await made.forward(2, 1, command, term);
+  for (const term of [2, 3]) await made.forward(2, 1, command, term);
   const outcomes = sent.map(({ message }) => message.kind === "proposed" && message.outcome.ok);
-  assert.deepEqual(outcomes, [false, true, true]);
-  assert.equal(proposed.length, 2);
-});
-
-test("an entry is proposed again without its fact if a member is too old for that", async () => {
-  const notice: CommandBody = { type: "notice", text: "t", fact: { kind: "canceledRestart", node: "a" } };
-  for (const [answers, expected, withFact] of [
-    [[], accepted, [true]],
-    [[tooNew], accepted, [true, false]],
-    [[tooNew, tooNew], tooNew, [true, false]],
-  ] as const) {
-    const { made, proposed } = proposer([...answers]);
-    assert.deepEqual(await made.submit(notice), expected);
-    assert.deepEqual(
-      proposed.map((command) => "fact" in (command as Command)),
-      withFact,
-    );
-  }
+  assert.deepEqual(outcomes, [false, true]);
+  assert.equal(proposed.length, 1);
 });

@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import type { RaftDriver } from "../../../../src/agent/consensus/raft-driver.js";
 import { LeaderLoop } from "../../../../src/agent/failover/leader-loop.js";
-import { notUnderstood } from "../../../../src/control/consensus/command-versions.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import type { ControlState } from "../../../../src/control/state/control-state.js";
 import type { Command, Outcome } from "../../../../src/control/state/entries.js";
@@ -17,7 +16,7 @@ import {
   settleSet,
   steadyCluster,
 } from "../../control/fixtures.js";
-import { pause, retag } from "../../control/leader-fixtures.js";
+import { pause } from "../../control/leader-fixtures.js";
 import { LogLines, nodeContext, settle, votersOf } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";
 
@@ -381,8 +380,6 @@ class ManualDriver extends FakeDriver {
   override electedAtMs = 0;
   readonly pending: Array<{ term: number; command: Command; resolve: (outcome: Outcome) => void }> = [];
   statusChange: Partial<Status> = {};
-  /** The peer protocol version of every member. */
-  protocol = 3;
 
   override answer = (command: Command) =>
     new Promise<Outcome>((resolve) => this.pending.push({ term: this.term, command, resolve }));
@@ -391,10 +388,6 @@ class ManualDriver extends FakeDriver {
     const { index } = this.cluster;
     const lastIndex = index + this.pending.length;
     return { ...super.status(), commit: index, applied: index, lastIndex, ...this.statusChange };
-  }
-
-  refusalOf(command: Command) {
-    return notUnderstood(command, { members: this.state.members, spoken: new Map(), oldest: this.protocol });
   }
 
   /** Applies the oldest pending proposal. */
@@ -666,18 +659,6 @@ test("the interval between leadership transfers is reset after one has lasted", 
   Object.assign(driver, { role: "leader", term: driver.term + 2, electedAtMs: clock.nowMs });
   for (const ms of [0, 250, 1000]) await tickAfter(ms);
   assert.equal(driver.transfers.length, 4);
-});
-
-test("tagged standbys are proposed for the synchronous set only when every member supports that", async () => {
-  const cluster = steadyCluster();
-  cluster.apply({ type: "configure", base: 0, document: { quorum: { strict: true } }, summary: "" });
-  cluster.apply({ type: "durabilityMode", mode: "quorum" });
-  for (const id of [2, 3]) retag(cluster, id, { nosync: true });
-  const { driver, tickAfter } = leaderOf(cluster);
-  driver.protocol = 2;
-  assert.deepEqual(await tickAfter(0), []);
-  driver.protocol = 3;
-  assert.deepEqual(await tickAfter(0), ["beginSetChange"]);
 });
 
 test("the failure of a proposal from an earlier term does not end the wait for the current one", async () => {

@@ -388,18 +388,12 @@ test("pre_promote is not run for a server that is already out of recovery", asyn
   assert.deepEqual(await node.promote(), ["record", "promote", ...opening]);
 });
 
-for (const [library, settings, steps] of [
-  ["supports repairs", { prePromoteTimeoutMs: 1000 }, ["marker", "allow repair"]],
-  ["predates repairs", {}, ["marker"]],
-] as const) {
-  test(`a blocked marker is reported as a wait with a library that ${library}`, async () => {
-    const node = granted();
-    node.settings = settings;
-    node.during.marker = failWith(wraparound());
-    assert.deepEqual(await node.promote(), [...endOfRecovery, ...steps]);
-    assert.match(node.promoter.wait?.reason ?? "", /wraparound/);
-  });
-}
+test("a blocked marker is reported as a wait, and may be repaired", async () => {
+  const node = granted();
+  node.during.marker = failWith(wraparound());
+  assert.deepEqual(await node.promote(), [...endOfRecovery, "marker", "allow repair"]);
+  assert.match(node.promoter.wait?.reason ?? "", /wraparound/);
+});
 
 test("on an open primary, a blocked marker is an ordinary error", async () => {
   const node = await granted().open();
@@ -428,7 +422,6 @@ test("a server is not adopted unless prepare recorded where its WAL ended", asyn
 
 for (const [behavior, refusal, flags, isLogged] of [
   ["an adopted server proposes itself as the first primary", null, [true], false],
-  ["an adoption is repeated without its flag if a member cannot decode it", "old-member", [true, undefined], false],
   ["an adoption that is refused for another reason is logged", "wrong-phase", [true], true],
 ] as const) {
   test(behavior, async () => {
@@ -443,15 +436,13 @@ for (const [behavior, refusal, flags, isLogged] of [
   });
 }
 
-for (const [behavior, role, isOld, flags] of [
-  ["a promotion records that its agent has heard from the previous primary", "primary", false, [true]],
-  ["a previous primary that was only seen in recovery is not recorded", "standby", false, [undefined]],
-  ["a primary opens without that record if a member cannot decode it", "primary", true, [true, undefined]],
+for (const [behavior, role, flags] of [
+  ["a promotion records that its agent has heard from the previous primary", "primary", [true]],
+  ["a previous primary that was only seen in recovery is not recorded", "standby", [undefined]],
 ] as const) {
   test(behavior, async () => {
     const node = granted();
     node.heard.set(1, hear(gossip(1, { role, token: node.parent, writeLsn: "0/200" }), 1, node.heard, 0));
-    if (isOld) node.outcomes.push({ ok: false, code: "old-member", message: "refused" });
     await node.promote();
     assert.deepEqual(
       node.submitted.map((command) => command.type === "opened" && command.sawParent),

@@ -24,6 +24,7 @@ function keeper(
   const members = new MemberKeeper({
     ...nodeContext,
     changed,
+    transport: { connected: () => [], spoken: () => new Map() },
     readBarrier: live(() => ({ caughtUp })),
     network: { hostname: () => "a" },
     identity: { meta: { raftId: 1, incarnation: "disk-a" }, knownPeers: [] } as never,
@@ -138,43 +139,47 @@ test("the holder tells the others that its longer lease is over", async () => {
   assert.deepEqual(submitted, [settlement]);
 });
 
-test("a tag that 0.1.0 does not know is announced after the other changes, so its refusal cannot block them", () => {
-  const cluster = steadyCluster();
-  const settings = {
-    nodeId: "a",
-    peers: [],
-    advertiseDsn: "host=a",
-    raftPort: 7400,
-    httpPort: 0,
-    tags: { ...tags, nosync: true, site: "east" },
-  };
-  for (const expected of [{ ...tags, nosync: true }, settings.tags]) {
-    const { members, submitted } = keeper(cluster, settings);
-    members.keepRecord();
-    cluster.apply(submitted[0] as CommandBody);
-    assert.deepEqual(cluster.state.members[0]?.tags, expected);
-  }
-});
-
-test("a delayed standby announces nofailover, and the cause if every member understands it", () => {
+test("a delayed standby announces nofailover and the cause", () => {
   const settings = { peers: [], advertiseDsn: "host=b", raftPort: 7400, httpPort: 0, tags };
-  const announced = (raftId: number, replayDelayMs: number | undefined, refusal: object | null, before = tags) => {
+  const announced = (raftId: number, replayDelayMs: number | undefined, before = tags) => {
     const { state } = steadyCluster();
     const members = state.members.map((member) => ({ ...member, tags: before }));
     const node = keeper({ state }, settings, {
       identity: { meta: { raftId, incarnation: "disk" } },
-      driver: { state: { ...state, protocol: 2, members }, refusalOf: () => refusal },
+      driver: { state: { ...state, members } },
       serverStatus: { observation: { replayDelayMs } },
     });
     node.members.keepRecord();
     return node.submitted[0]?.type === "updateMember" ? node.submitted[0].member.tags : null;
   };
   const delayed = { ...tags, nofailover: true, delayed: true };
-  assert.deepEqual(announced(2, 1000, null), delayed);
-  assert.deepEqual(announced(2, 1000, { code: "old-member" }), { ...tags, nofailover: true });
-  assert.deepEqual(announced(2, undefined, null, delayed), delayed, "the server does not answer");
-  assert.deepEqual(announced(2, 0, null, delayed), tags);
-  assert.deepEqual(announced(1, 1000, null), tags, "the primary ignores the setting");
+  assert.deepEqual(announced(2, 1000), delayed);
+  assert.deepEqual(announced(2, undefined, delayed), delayed, "the server does not answer");
+  assert.deepEqual(announced(2, 0, delayed), tags);
+  assert.deepEqual(announced(1, 1000), tags, "the primary ignores the setting");
+});
+
+test("the leader raises the protocol only while every other member is connected and has announced it", () => {
+  const proposed = (role: string, connected: number[], ofThird: number) => {
+    const { state } = steadyCluster();
+    const config = { voters: [1, 2, 3], votersOutgoing: [], learners: [] };
+    const { members, submitted } = keeper(
+      { state },
+      {},
+      {
+        selfId: 1,
+        driver: { state, status: () => ({ role, config }) },
+        transport: { connected: () => connected, spoken: () => new Map([[2, 6]]).set(3, ofThird) },
+      },
+    );
+    members.keepProtocol();
+    return submitted;
+  };
+  assert.deepEqual(proposed("leader", [2, 3], 6), [{ type: "raiseProtocol", protocol: 6, members: [1, 2, 3] }]);
+  assert.deepEqual(
+    [proposed("leader", [2], 6), proposed("leader", [2, 3], 5), proposed("follower", [2, 3], 6)],
+    [[], [], []],
+  );
 });
 
 test("a changed lease is proposed only once the change is on disk", async () => {

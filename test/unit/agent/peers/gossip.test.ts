@@ -4,8 +4,13 @@ import { GossipTable } from "../../../../src/agent/peers/gossip.js";
 import { acceptPeer } from "../../../../src/agent/peers/peer-list.js";
 import { QuorumStatus } from "../../../../src/agent/peers/quorum-status.js";
 import { Logger } from "../../../../src/agent/runtime/logger.js";
+import { type ControlState, emptyControlState } from "../../../../src/control/state/control-state.js";
+import type { PeerIdentity } from "../../../../src/transport/types.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
 import { clockAt, nodeContext } from "../fakes.js";
+
+const accept = (members: ControlState["members"], peer: PeerIdentity, spoken = 6, protocol = 5) =>
+  acceptPeer({ ...emptyControlState(), members, protocol }, peer, spoken);
 
 function clock(nowMs = 10_000) {
   const time = { nowMs, now: () => time.nowMs };
@@ -120,11 +125,13 @@ test("a peer must match the member's name and state directory", () => {
   const [, b] = members;
   assert(b !== undefined);
   const peer = { id: b.id, name: b.name, incarnation: b.incarnation, clusterId: "x" };
-  assert.deepEqual(acceptPeer(members, peer), { ok: true });
-  assert.deepEqual(acceptPeer([], { ...peer, name: "z" }), { ok: true }, "nobody is known yet");
-  assert.deepEqual(acceptPeer(members, { ...peer, id: 99 }), { ok: true }, "this node may be behind");
+  assert.deepEqual(accept(members, peer), { ok: true });
+  assert.deepEqual(accept(members, peer, 5), { ok: true }, "the cluster still speaks 5");
+  assert.match(JSON.stringify(accept(members, peer, 5, 6)), /speaks version 5 .* has moved to version 6.*: upgrade/);
+  assert.deepEqual(accept([], { ...peer, name: "z" }), { ok: true }, "nobody is known yet");
+  assert.deepEqual(accept(members, { ...peer, id: 99 }), { ok: true }, "this node may be behind");
   const refusal = (changes: Partial<typeof peer>) => {
-    const answer = acceptPeer(members, { ...peer, ...changes });
+    const answer = accept(members, { ...peer, ...changes });
     return answer.ok ? "" : answer.why;
   };
   assert.match(refusal({ name: "c" }), /^member 2 is b, not c$/);

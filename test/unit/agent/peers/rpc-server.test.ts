@@ -20,11 +20,11 @@ const record = (incarnation: string): Omit<Member, "id"> => ({
 });
 
 /** Node a is asked to take in another b. */
-async function register(liveness: Pick<RpcServerContext, "isAlive" | "mayLive">, protocol = 2) {
+async function register(liveness: Pick<RpcServerContext, "isAlive" | "mayLive">, protocol = 6) {
   const submitted: CommandBody[] = [];
   const context = {
     selfId: 1,
-    state: { ...emptyControlState(), protocol: 2, clusterId: "c", members: [{ id: 2, ...record("old") }] },
+    state: { ...emptyControlState(), protocol: 6, clusterId: "c", members: [{ id: 2, ...record("old") }] },
     isAuthenticated: true,
     ...liveness,
     submit: async (command: CommandBody) => {
@@ -73,6 +73,6 @@ test("a certificate is renewed only for the node that holds it", async () => {
 });
 
 test("a node that could not read the log is not registered", async () => {
-  const { answer, submitted } = await register(heard(false, false), 1);
+  const { answer, submitted } = await register(heard(false, false), 5);
   assert.deepEqual([answer.ok || answer.code, submitted], ["old-member", []]);
 });

@@ -3,7 +3,6 @@
 import { logicalSlot } from "../../../../simulation/world/postgres/slots.js";
 import { fromLsn, toLsn as lsn } from "../../../../simulation/world/postgres/wal.js";
 import { Retention, type RetentionOptions } from "../../../../src/agent/retention/retention.js";
-import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import {
   isUserSlot,
@@ -306,7 +305,8 @@ export async function withSlot(prepare: (model: Model) => unknown = () => undefi
 /** Returns a function that completes the upgrade. */
 export function keepOldMember(model: Model): () => void {
   const { submit } = model;
-  model.submit = (command) => (versionNeeded(command) > 2 ? refusal("old-member", "upgrade c") : submit(command));
+  model.submit = (command) =>
+    /isChecked|snapshotAt/.test(JSON.stringify(command)) ? refusal("old-member", "upgrade c") : submit(command);
   return () => Object.assign(model, { submit });
 }
 

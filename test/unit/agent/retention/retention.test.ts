@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../../../simulation/engine/random.js";
-import { refusalOf } from "../../../../src/agent/consensus/command-gate.js";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import { forceQuorum } from "../../../../src/control/membership/force-quorum.js";
 import { covers, isUserSlot } from "../../../../src/control/retention/slot-rules.js";
@@ -186,11 +185,6 @@ test("while a member is too old, the primary warns and retains no catalog rows",
   const { a } = await withSlot((model) => Object.assign(model, { submit: () => refusal("old-member", "upgrade c") }));
   assert.deepEqual([...a.slots.keys()], ["cdc"]);
   assert.match(a.retention.findings[0]?.problem ?? "", /would not survive a change of primary: upgrade c/);
-});
-
-test("once there is a record, a member that is down does not prevent the next", async () => {
-  const { state, first } = (await withSlot()).cluster;
-  assert.equal(refusalOf({ type: "recordArchive", token: first, record: null, atMs: 0, by: "a" }, state, 1), null);
 });
 
 test("force-quorum distrusts the recorded logical slots", async () => {

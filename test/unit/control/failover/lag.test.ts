@@ -127,15 +127,14 @@ test("a day of commits is kept as a few samples, which still bound each commit's
   }
 });
 
-test("the limits that are set apply, and otherwise the default of the release that created the cluster", () => {
+test("the limits that are set apply, and otherwise the default age", () => {
   const unset = { maximumLagOnFailover: megabyte, hasDefaultLagSize: true };
-  const limits = (config: Parameters<typeof lagLimits>[0]) =>
-    [{}, { limitsLagByTime: true }].map((state) => Object.values(lagLimits(config, state)).join(" "));
-  assert.deepEqual(limits(unset), ["1048576 -1", "-1 10000"]);
-  assert.deepEqual(limits({ ...unset, hasDefaultLagSize: false }), ["1048576 -1", "1048576 -1"]);
-  assert.deepEqual(limits({ ...unset, maximumLagTimeMs: 5 }), ["-1 5", "-1 5"]);
-  assert.deepEqual(limits({ hasDefaultLagSize: false, maximumLagOnFailover: 7, maximumLagTimeMs: 5 }), ["7 5", "7 5"]);
-  assert.deepEqual(limits({ hasDefaultLagSize: false, maximumLagOnFailover: -1 }), ["-1 -1", "-1 -1"]);
+  const limits = (config: Parameters<typeof lagLimits>[0]) => Object.values(lagLimits(config)).join(" ");
+  assert.deepEqual(limits(unset), "-1 10000");
+  assert.deepEqual(limits({ ...unset, hasDefaultLagSize: false }), "1048576 -1");
+  assert.deepEqual(limits({ ...unset, maximumLagTimeMs: 5 }), "-1 5");
+  assert.deepEqual(limits({ hasDefaultLagSize: false, maximumLagOnFailover: 7, maximumLagTimeMs: 5 }), "7 5");
+  assert.deepEqual(limits({ hasDefaultLagSize: false, maximumLagOnFailover: -1 }), "-1 -1");
 });
 
 test("doctor warns of a size limit only if the primary has often committed that much in a second", () => {

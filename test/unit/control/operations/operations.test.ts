@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
-import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import { forceQuorum } from "../../../../src/control/membership/force-quorum.js";
 import { conflictOf } from "../../../../src/control/operations/conflict.js";
 import { operationFindings, operationsView } from "../../../../src/control/operations/view.js";
@@ -125,7 +124,6 @@ test("a snapshot keeps the record, and has no field for it before the first oper
   const handover = { type: "handover", from: cluster.first, target: 2, step: at(0, 2) } as const;
   cluster.apply(handover);
   assert.deepEqual(decodeState(encodeState(cluster.state)), cluster.state);
-  for (const entry of [start(), begin(0), complete(0), fail, cancel, handover]) assert.equal(versionNeeded(entry), 3);
 });
 
 test("force-quorum cancels the active operation", () => {

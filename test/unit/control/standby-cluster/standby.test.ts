@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
-import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import { withOrigin } from "../../../../src/control/failover/election/ballot.js";
 import type { Candidate } from "../../../../src/control/failover/election/evidence.js";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
@@ -97,7 +96,6 @@ describe("the log", () => {
       ordinary.try({ type: "setUpstream", from: ordinary.first, upstream, discardsHistory: false, text: "" }).ok,
       false,
     );
-    assert.equal(versionNeeded({ type: "standbyLeader", from: ordinary.first, node: 1, text: "" }), 2);
   });
 
   test("the tokens of a promoted cluster are newer than the upstream's, and keep increasing", () => {

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseDocument } from "../../../../src/control/config/input.js";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
-import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import { applyCommand } from "../../../../src/control/consensus/state.js";
 import { diagnose } from "../../../../src/control/diagnosis/diagnosis.js";
 import { groupByCause } from "../../../../src/control/diagnosis/problems.js";
@@ -184,11 +183,9 @@ test("doctor shows no recoverable range on a standby cluster", () => {
   assert.match(text({ standbyCluster: {} }), /^A standby cluster takes no backups\.[^\n]*$/);
 });
 
-test("the section is checked, and needs the newest protocol", () => {
+test("the section is checked", () => {
   for (const backup of [{ full_every: "7" }, { at: "25:00" }, { keep: "0" }, { scratch_directory: "tmp" }])
     assert.throws(() => parseDocument({ backup }), /^ConfigError: backup\.\w+: expected/);
-  const document = parseDocument({ backup: { keep: "14d" } });
-  assert.equal(versionNeeded({ type: "configure", base: 0, document, summary: "" }), 3);
 });
 
 test("damaged WAL makes one backup due at once", () => {

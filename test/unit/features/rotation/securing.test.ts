@@ -1,8 +1,6 @@
 import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
-import type { RotationPlan } from "../../../../src/features/rotation/state/operation.js";
 import { answer, ask, open } from "../../../../src/features/rotation/tasks/envelope.js";
 import { secureHba, secureServer } from "../../../../src/features/rotation/tasks/secured-settings.js";
 import { hbaBegin, hbaEnd } from "../../../../src/postgres/config/settings.js";
@@ -56,18 +54,4 @@ test("former pg_hba.conf entries stay, and only the cluster's own role is reject
     secureHba(before, "old", false, "sslcert=x"),
     /^host all old samenet md5\n#.*\nhostssl .*verify-ca\n#.*\n$/,
   );
-});
-
-test("a plan of secure stays out of the log while a member runs 0.4.0", () => {
-  const plan: RotationPlan = {
-    kind: "rotation",
-    timeoutMs: 1,
-    credentials: [],
-    nodes: [],
-    skipped: [],
-    source: "a",
-    roles: [],
-    steps: [{ action: "secure", securing: "share", node: "a", text: "share" }],
-  };
-  assert.equal(versionNeeded({ type: "startOperation", id: 1, plan, requestedBy: "" }), 4);
 });

@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { versionNeeded } from "../../../../../src/control/consensus/command-versions.js";
 import { memberViews } from "../../../../../src/control/diagnosis/view.js";
 import type { LeaderInput } from "../../../../../src/control/failover/decisions.js";
 import { decideLeader } from "../../../../../src/control/failover/leader.js";
@@ -362,7 +361,7 @@ test("a change that overrides no standby's tags is understood by every release, 
   tag(cluster, 1, { nosync: true });
   const action = setChange(leaderInput(cluster.state, { gossip: heard(cluster, [2, 3]) }));
   assert.ok(action?.type === "propose" && action.command.type === "beginSetChange");
-  assert.equal(versionNeeded(action.command), 1);
+  assert.equal(action.command.despiteTags, undefined);
   assert.equal(action.command.text, "Commits will wait for 1 of b, c besides the primary a.");
 });
 

@@ -3,7 +3,6 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { parseDocument } from "../../../../../src/control/config/input.js";
 import { policyProblems } from "../../../../../src/control/config/policy-problems.js";
-import { versionNeeded } from "../../../../../src/control/consensus/command-versions.js";
 import { neededPositions } from "../../../../../src/control/durability/rules.js";
 import { decideLeader } from "../../../../../src/control/failover/leader.js";
 import { noneUnsynced, setChange, trackUnsynced } from "../../../../../src/control/failover/quorum/set-change.js";
@@ -200,11 +199,6 @@ test("policies are parsed as typed, and checked against the members", () => {
   assert.match(causes(["east", "west"], false), /asynchronous mode/);
 });
 
-test("a site is not announced until every member understands it", () => {
-  assert.equal(versionNeeded({ type: "updateMember", member: { id: 1, ...newMember("a") } }), 1);
-  assert.equal(versionNeeded({ type: "updateMember", member: located("east", 0) }), 2);
-});
-
 test("a full copy comes from the same site if it can", () => {
   const request = { requested: undefined, hasCommand: false, prefersStandby: false, isRetry: false, primary: "a" };
   const standbys = [
@@ -245,18 +239,17 @@ test("after force-quorum, commits wait for a local standby until a second site h
   assert.match(JSON.stringify(action), /"members":\[1,6\],"acks":1/);
 });
 
-test("a required second site overrides the tags of its standbys once every member understands that", () => {
+test("a required second site overrides the tags of its standbys", () => {
   const cluster = inSites(quorumCluster(names, 1, [1, 2, 3]), { quorum: { second_site: "required" } });
   tagged(cluster, (at) => ({ site: sites[at] as string, nosync: sites[at] === "west" }));
-  const change = (protocol: number) => {
-    const action = setChange(leaderInput(cluster.state, { isUnderstood: (one) => versionNeeded(one) <= protocol }));
+  const change = () => {
+    const action = setChange(leaderInput(cluster.state));
     assert(action?.type === "propose" && action.command.type === "beginSetChange");
     return action.command;
   };
-  assert.deepEqual(change(2).members, [1, 2]);
-  const { despiteTags: _, ...unflagged } = change(3);
+  const { despiteTags: _, ...unflagged } = change();
   assert.throws(() => cluster.apply(unflagged), /c cannot be in the synchronous set: it is tagged nosync/);
-  cluster.apply(change(3));
+  cluster.apply(change());
   assert.deepEqual(cluster.state.durability.target, { members: [1, 3, 4], acks: 1 });
   assert.equal(setChange(leaderInput(cluster.state)), null);
 });
