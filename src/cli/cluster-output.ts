@@ -164,7 +164,7 @@ function prettyMember(member: MemberView, depth: number): Record<string, Cell> {
     timeline: member.timeline,
     ...positions(member),
     raft: member.raftRole,
-    pending: pendingText(member),
+    pending: pendingChanges(member),
     tags: tagText(member),
   };
 }
@@ -188,12 +188,6 @@ function positions(member: MemberView): Record<string, Cell> {
 
 function lagText(bytes: number | null): string {
   return bytes === null ? "unknown" : formatBytes(bytes);
-}
-
-/** Returns "*" if the agent does not report which settings are pending. */
-function pendingText(member: MemberView): string {
-  if (!member.pendingRestart) return "";
-  return pendingChanges(member) || "*";
 }
 
 function roleText(member: MemberView): string {

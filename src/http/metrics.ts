@@ -210,7 +210,7 @@ const ownMetrics: readonly Metric[] = [
   {
     name: "longest_stall_seconds",
     help: "Longest stall of the agent's event loop in the last 5 minutes.",
-    value: (view) => seconds(view.self.longestStallMs ?? view.self.loopLagMs),
+    value: (view) => seconds(view.self.longestStallMs),
   },
   {
     name: "unfit",

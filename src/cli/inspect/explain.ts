@@ -64,7 +64,7 @@ export function explain(view: NodeView): Finding[] {
     ...(view.waitingFor === null ? [] : [{ about: "Waiting", text: view.waitingFor }]),
     ...(wayOut === null ? [] : [{ about: "What to do", text: wayOut }]),
     ...lastFailover(view),
-    ...(view.losses ?? []).map(({ atMs, text, advice }) => ({
+    ...view.losses.map(({ atMs, text, advice }) => ({
       about: `Lost commits, reported at ${new Date(atMs).toISOString()}`,
       text: `${text}. ${advice}`,
     })),
@@ -210,13 +210,11 @@ function idleSlots({ name, role, foreignSlots = [] }: MemberView): Finding[] {
 const divergedText =
   "It may hold rows that the cluster has lost, so /replica answers 503 until it follows the current primary.";
 
-function memberProblems({ name, findings = [], mismatches = [], problem }: MemberView): Finding[] {
+function memberProblems({ name, findings = [], mismatches = [] }: MemberView): Finding[] {
   const texts = [
     ...findings.filter(isProblem).map((finding) => `It ${describeFinding(finding)}. ${finding.fix}`),
     ...mismatches.map((finding) => `${finding.problem}. ${finding.fix}`),
   ];
-  // A 0.1.0 agent sends only the summary.
-  if (texts.length === 0 && problem) texts.push(`It ${problem}.`);
   return texts.map((text) => ({ about: name, text }));
 }
 
@@ -257,8 +255,7 @@ function troubleOf(member: MemberView, leaseMs: number): string | null {
   }
   if (member.raftRole === "learner") return "It is catching up and does not vote yet.";
   if (member.pendingRestart) {
-    const names = pendingChanges(member);
-    return `${member.role === "witness" ? "It" : "Its server"} needs a restart to apply ${names === "" ? "a changed setting" : names}.`;
+    return `${member.role === "witness" ? "It" : "Its server"} needs a restart to apply ${pendingChanges(member)}.`;
   }
   return null;
 }

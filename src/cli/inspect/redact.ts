@@ -29,7 +29,7 @@ const patterns: ReadonlyArray<readonly [RegExp, string]> = [
   ],
   [/(_command\\?"+ changed to ).*/g, `$1${removed}`],
   [/(_command )\\?".*"(?=: )/g, `$1${removed}`],
-  // Releases before 0.4.0 put the hook's output into the history.
+  // A stored history entry can hold the hook's output.
   [/(pg_replica\.pre_promote [^:"\n]*: )(?:[^"\\\n]|\\.)*/g, `$1${removed}`],
   [/(The failed archive command was: ).*/g, `$1${removed}`],
   // A setting, a variable of the shell, a connection string, an option: password=x, PGPASSWORD='x', --cipher-pass x.

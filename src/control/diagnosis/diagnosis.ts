@@ -19,11 +19,7 @@ export interface Diagnosis extends Omit<PlacedFinding, "peer" | "publicProblem" 
   readonly part_of?: Pick<PlacedFinding, "node" | "check" | "subject">;
 }
 
-const noResults = skipped(
-  "node",
-  "the node has reported no results",
-  "Wait a few seconds, or upgrade the node if it is older than 0.3.0.",
-);
+const noResults = skipped("node", "the node has reported no results", "Wait a few seconds.");
 
 /** Returns all findings, the most severe first. */
 export function diagnose(view: NodeView): Diagnosis[] {

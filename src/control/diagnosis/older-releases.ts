@@ -1,31 +1,27 @@
-/** Supplies the facts that older agents report only in their findings and messages. */
+/** Supplies the facts that an agent of 0.9.0 reports only in its findings and messages. */
 
 import type { Gossip } from "../peers/gossip.js";
 import { withFact } from "../state/older-formats.js";
-import { type Finding, factsOf } from "../values/findings.js";
+import type { Finding } from "../values/findings.js";
 import { mergeFacts, type NodeFacts } from "../values/node-facts.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
 
-/** Gossip has no facts before 0.8.0, and does not say that they are stale before 0.10.0. */
+/** Gossip of 0.9.0 does not say that its facts are stale. */
 export function completeGossip(gossip: Gossip): Gossip {
-  const { readiness } = gossip;
-  if (readiness === undefined) return withCommitsWait(gossip);
-  const facts = completeFacts(gossip.facts, readiness.findings);
-  return withCommitsWait(facts === gossip.facts ? gossip : { ...gossip, facts });
+  return withStaleness(gossip, gossip.readiness?.findings);
 }
 
-function completeFacts(sent: NodeFacts | undefined, findings: readonly Finding[]): NodeFacts {
-  const facts = sent ?? factsOf(completeFindings(findings));
+function withStaleness<T extends Gossip | MemberView>(status: T, findings: readonly Finding[] = []): T {
   const isSuspended = findings.some(({ check, subject }) => check === "feature" && subject === "the readiness checks");
-  return isSuspended ? { ...facts, areStale: true } : facts;
+  return isSuspended ? { ...status, facts: { ...status.facts, areStale: true } } : status;
 }
 
-/** For the reply to `check`, and a view's mismatches, before 0.10.0. */
+/** For the reply to `check`, and a view's mismatches. */
 export function completeFindings(findings: readonly Finding[]): Finding[] {
   return findings.map((finding) => ({ ...finding, facts: finding.facts ?? factsShownBy(finding) }));
 }
 
-/** The facts that a finding stands for before 0.10.0. Those releases also read our findings in this way. */
+/** The facts that a finding stands for in 0.9.0. That release also reads our findings in this way. */
 function factsShownBy({ check, level, subject, blocks, peer }: Finding): NodeFacts {
   const isError = level === "error";
   const blocksAlways = (operation: string) => peer === undefined && blocks.includes(operation);
@@ -60,24 +56,11 @@ function factsShownBy({ check, level, subject, blocks, peer }: Finding): NodeFac
   return mergeFacts([Object.fromEntries(Object.entries(flags).filter(([, holds]) => holds)), lists]);
 }
 
-/** For a view before 0.10.0. */
 export function completeView(view: NodeView): NodeView {
-  return withCommitsWait({ ...view, members: view.members.map(completeMember), history: view.history.map(withFact) });
+  return { ...view, members: view.members.map(completeMember), history: view.history.map(withFact) };
 }
 
 function completeMember(member: MemberView): MemberView {
-  const { findings, mismatches, connectionFailure: failure } = member;
-  return {
-    // Absent before 0.7.0.
-    ...(failure !== undefined && { credentialsDiffer: /certificate|secret|unknown ca/.test(failure) }),
-    ...member,
-    ...(findings && { facts: completeFacts(member.facts, findings) }),
-    ...(mismatches && { mismatches: completeFindings(mismatches) }),
-  };
-}
-
-/** Before 0.7.0, only the leader's words say so. */
-function withCommitsWait<T extends Gossip | NodeView>(status: T): T {
-  const isUnsaid = status.commitsWait === undefined && status.waitingFor?.startsWith("commits wait");
-  return isUnsaid ? { ...status, commitsWait: true } : status;
+  const { findings, mismatches } = member;
+  return { ...withStaleness(member, findings), ...(mismatches && { mismatches: completeFindings(mismatches) }) };
 }

@@ -8,11 +8,9 @@ import { hasSet } from "../durability/rules.js";
 import type { LeaderInput } from "../failover/decisions.js";
 import { type Election, elect } from "../failover/election/elect.js";
 import { stateFeatures } from "../features.js";
-import type { Gossip } from "../peers/gossip.js";
 import type { Heard, HeardGossip } from "../peers/heard.js";
 import type { ControlState } from "../state/control-state.js";
 import { emptyControlState } from "../state/control-state.js";
-import type { Member } from "../state/member.js";
 import type { Recruit, Report } from "../state/promotion.js";
 import { formatLsn, parseLsn } from "../values/lsn.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
@@ -25,7 +23,7 @@ export interface ElectionFacts {
   readonly nowMs: Millis;
 }
 
-/** An agent before 0.5.0 sends no facts. */
+/** Every view that an agent gives out has the facts. Only the one for health checks and decisions leaves them out. */
 export type ViewWithFacts = NodeView & { readonly election?: ElectionFacts };
 
 export function electionFacts(state: ControlState, gossip: HeardGossip, nowMs: Millis): ElectionFacts {
@@ -53,8 +51,9 @@ export class Rehearsal {
   readonly #facts: ElectionFacts;
 
   constructor(view: ViewWithFacts) {
+    if (view.election === undefined) throw new Error("this view lacks the facts of an election");
     this.#view = view;
-    this.#facts = view.election ?? factsShownBy(view);
+    this.#facts = view.election;
     const config = { version: 0, document: { ...view.policies }, earlier: [], atMs: 0, by: "", summary: "" };
     this.state = { ...this.#facts.state, config };
   }
@@ -157,31 +156,4 @@ export class Rehearsal {
       progress: group.map(({ id }) => ({ id, match: applied, recentActive: true })),
     };
   }
-}
-
-/** The facts as far as the rest of the view shows them. Every standby is taken to have the primary's marker. */
-function factsShownBy(view: NodeView): ElectionFacts {
-  const { token, leaseMs, syncSet } = view;
-  const empty = emptyControlState();
-  const holder = healthyPrimary(view)?.id;
-  const members = view.members.map(({ id, name, role, tags, maintenance }): Member => {
-    const place = { incarnation: "", address: "", dsn: "", httpAddress: null };
-    return { id, name, kind: role === "witness" ? role : "data", tags, ...place, ...(maintenance && { maintenance }) };
-  });
-  const state: ControlState = {
-    ...empty,
-    leaseMs,
-    members,
-    current: token,
-    lastGranted: token && holder !== undefined ? { token, holder } : null,
-    durability: { ...empty.durability, ...(syncSet && token && { ...syncSet, inForce: { token, lsn: "0/0" } }) },
-  };
-  const heard = view.members.map(({ id, name, role, state, timeline, lsn, receiveLsn, unheard = [] }): Heard => {
-    const [writeLsn, replayLsn] = role === "primary" ? [lsn, null] : [null, lsn];
-    const server = { role: role === "witness" ? "stopped" : role, state, timeline, receiveLsn } as const;
-    const rest = { atMs: 0, agentVersion: "", upstream: null, pendingRestart: false, applied: 0, lease: null };
-    const gossip: Gossip = { id, name, token, writeLsn, replayLsn, unheard, ...server, ...rest };
-    return { gossip, receivedAtMs: 0 };
-  });
-  return { state, heard, nowMs: 0 };
 }

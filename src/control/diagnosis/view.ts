@@ -155,7 +155,7 @@ function collationProblem(own: CollationVersions | undefined, primary: Collation
   return `sorts text by ${differences} as the primary does: as primary it would need a REINDEX of indexes over text`;
 }
 
-/** Covers a standby that does not report the stall itself, as one before 0.4.0. */
+/** The leader stops counting on such a standby before the standby reports the stall itself. This says why meanwhile. */
 function streamingProblem(state: ControlState, heard: Heard | undefined, now: Millis): string | null {
   if (heard === undefined || !getsNothing(state, heard, now)) return null;
   if (heard.gossip.readiness?.findings.some(({ check }) => check === "streaming")) return null;

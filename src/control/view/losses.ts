@@ -78,14 +78,14 @@ function mayHaveLostCommits({ promised, hasOpened }: Promotion, { bytes, transac
   return (bytes ?? 0) > 0 || (!exact && hasOpened === true);
 }
 
-export function lossFindings(losses: readonly LossView[] = []): Finding[] {
+export function lossFindings(losses: readonly LossView[]): Finding[] {
   return losses
     .filter(({ isRecent }) => isRecent)
     .map(({ node, text, advice }) => warning("loss", node, text, `${advice} This warning ends after a day.`));
 }
 
 /** The total of the recent losses, or null if one of them is unknown. */
-export function recentlyLostTransactions(losses: readonly LossView[] = []): number | null {
+export function recentlyLostTransactions(losses: readonly LossView[]): number | null {
   const counts = losses.filter(({ isRecent }) => isRecent).map(({ transactions }) => transactions);
   return counts.reduce((sum, count) => (sum === null || count === null ? null : sum + count), 0);
 }

@@ -79,8 +79,8 @@ export interface NodeView {
     readonly loopAgeMs: Millis;
     /** The longest stall of the agent's event loop in the last few seconds. */
     readonly loopLagMs: Millis;
-    /** The same for the last five minutes. Absent before 0.8.0. */
-    readonly longestStallMs?: Millis;
+    /** The same for the last five minutes. */
+    readonly longestStallMs: Millis;
     /** The health problem that stops the holder from renewing its lease; null if it is healthy or not the holder. */
     readonly unfit: string | null;
     /** Free space on the volume that holds pg_wal, or null if unknown. */
@@ -98,8 +98,8 @@ export interface NodeView {
     readonly slot: string | null;
     readonly readsArchive: boolean;
     readonly handedOver: HandedOver | null;
-    /** True if this node would begin quorum mode as the primary. Absent before 0.5.0. */
-    readonly wantsQuorum?: boolean;
+    /** True if this node would begin quorum mode as the primary. */
+    readonly wantsQuorum: boolean;
   };
   readonly token: Token | null;
   readonly phase: Phase["kind"];
@@ -119,7 +119,7 @@ export interface NodeView {
   readonly commitsWait?: boolean;
   /** The step at which a live primary is preparing a switchover. */
   readonly switchover?: string;
-  /** True while the chosen node's promotion is slow, but advances. Absent before 0.8.0. */
+  /** True while the chosen node's promotion is slow, but advances. */
   readonly promotionAdvances?: true;
   /** As in `ControlState`. */
   readonly operations?: readonly Operation[];
@@ -136,8 +136,7 @@ export interface NodeView {
   readonly applied: LogIndex;
   readonly members: readonly MemberView[];
   readonly history: readonly HistoryEntry[];
-  /** Absent before 0.6.0. */
-  readonly losses?: readonly LossView[];
+  readonly losses: readonly LossView[];
   /** The timeline switch points of current and past promotions. */
   readonly forks: ReadonlyArray<{ readonly token: Token; readonly timeline: number; readonly forkLsn: Lsn }>;
   readonly version: string;
@@ -194,7 +193,7 @@ export interface MemberView {
   /** Present with `connectionFailure`: true if it points to another secret or certificate. */
   readonly credentialsDiffer?: boolean;
   readonly pendingRestart: boolean;
-  /** The names of the settings that need a restart; empty if not reported. */
+  /** The names of the settings that need a restart. */
   readonly pendingSettings: readonly string[];
   /** These two are as in `Gossip`. */
   readonly replacedPrograms?: readonly string[];

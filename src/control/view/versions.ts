@@ -10,7 +10,7 @@ export function differingVersions(member: MemberView, members: readonly MemberVi
   return [...describe("PostgreSQL", "serverVersion"), ...describe("pg_replica", "version")].join(", ");
 }
 
-/** The settings and updates that a restart would apply. Empty if the agent does not report them. */
+/** The settings and updates that a restart would apply. */
 export function pendingChanges({ pendingSettings, replacedPrograms = [] }: MemberView): string {
   return [...replacedPrograms.map((program) => `${program} update`), ...pendingSettings].join(", ");
 }

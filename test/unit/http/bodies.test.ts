@@ -53,7 +53,14 @@ test("/cluster says that a standby is in archive recovery only if it reads an ar
   ];
   const states = (view: NodeView) => (clusterBody(view).members as Array<{ state: string }>).map(({ state }) => state);
   assert.deepEqual(states(primaryView({ members })), ["in recovery", "in archive recovery", "streaming"]);
-  const standbyCluster = { leader: "b", hosts: [], slot: null, readsArchive: true, handedOver: null };
+  const standbyCluster = {
+    leader: "b",
+    hosts: [],
+    slot: null,
+    readsArchive: true,
+    handedOver: null,
+    wantsQuorum: false,
+  };
   assert.equal(states(standbyView({ members, standbyCluster }))[0], "in archive recovery");
 });
 

@@ -1,8 +1,14 @@
 /** A view of a healthy three-node cluster a, b, c with a as the primary, as node `name` sees it; tests change it. */
 import "../../support/features.js";
 import { completeFindings } from "../../../src/control/diagnosis/older-releases.js";
+import type { ElectionFacts, ViewWithFacts } from "../../../src/control/diagnosis/rehearsal.js";
+import type { Gossip } from "../../../src/control/peers/gossip.js";
+import type { Heard } from "../../../src/control/peers/heard.js";
+import { type ControlState, emptyControlState } from "../../../src/control/state/control-state.js";
+import type { Member } from "../../../src/control/state/member.js";
 import { factsOf } from "../../../src/control/values/findings.js";
 import type { MemberView, NodeView } from "../../../src/control/view/node-view.js";
+import { healthyPrimary } from "../../../src/control/view/progress.js";
 
 const tags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
 
@@ -42,9 +48,9 @@ interface Changes extends Omit<Partial<NodeView>, "self"> {
   readonly self?: Partial<NodeView["self"]>;
 }
 
-export function primaryView(changes: Changes = {}): NodeView {
+export function primaryView(changes: Changes = {}): ViewWithFacts {
   const { self, ...rest } = changes;
-  return {
+  const view: NodeView = {
     clusterId: "6b1c",
     systemIdentifier: "7300000000000000001",
     self: {
@@ -72,6 +78,7 @@ export function primaryView(changes: Changes = {}): NodeView {
       maximumLagOnFailover: 1_048_576,
       loopAgeMs: 20,
       loopLagMs: 3,
+      longestStallMs: 3,
       unfit: null,
       walFreeBytes: 5_000_000_000,
       certificateEndMs: 1_800_000_000_000,
@@ -101,10 +108,12 @@ export function primaryView(changes: Changes = {}): NodeView {
         text: "a is open for writes.",
       },
     ],
+    losses: [],
     forks: [{ token: { term: 4, index: 17 }, timeline: 3, forkLsn: "0/3000100" }],
     version: "0.10.0",
     ...rest,
   };
+  return { ...view, election: factsShownBy(view) };
 }
 
 export function standbyView(changes: Changes = {}): NodeView {
@@ -126,4 +135,31 @@ export function standbyView(changes: Changes = {}): NodeView {
       ...changes.self,
     },
   });
+}
+
+/** The facts as far as the rest of the view shows them. Every standby is taken to have the primary's marker. */
+function factsShownBy(view: NodeView): ElectionFacts {
+  const { token, leaseMs, syncSet } = view;
+  const empty = emptyControlState();
+  const holder = healthyPrimary(view)?.id;
+  const members = view.members.map(({ id, name, role, tags, maintenance }): Member => {
+    const place = { incarnation: "", address: "", dsn: "", httpAddress: null };
+    return { id, name, kind: role === "witness" ? role : "data", tags, ...place, ...(maintenance && { maintenance }) };
+  });
+  const state: ControlState = {
+    ...empty,
+    leaseMs,
+    members,
+    current: token,
+    lastGranted: token && holder !== undefined ? { token, holder } : null,
+    durability: { ...empty.durability, ...(syncSet && token && { ...syncSet, inForce: { token, lsn: "0/0" } }) },
+  };
+  const heard = view.members.map(({ id, name, role, state, timeline, lsn, receiveLsn, unheard = [] }): Heard => {
+    const [writeLsn, replayLsn] = role === "primary" ? [lsn, null] : [null, lsn];
+    const server = { role: role === "witness" ? "stopped" : role, state, timeline, receiveLsn } as const;
+    const rest = { atMs: 0, agentVersion: "", upstream: null, pendingRestart: false, applied: 0, lease: null };
+    const gossip: Gossip = { id, name, token, writeLsn, replayLsn, unheard, ...server, ...rest };
+    return { gossip, receivedAtMs: 0 };
+  });
+  return { state, heard, nowMs: 0 };
 }

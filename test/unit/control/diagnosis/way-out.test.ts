@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { diagnose } from "../../../../src/control/diagnosis/diagnosis.js";
-import { completeView } from "../../../../src/control/diagnosis/older-releases.js";
 import type { MemberView, NodeView } from "../../../../src/control/view/node-view.js";
 import { whyNoQuorum } from "../../../../src/control/view/progress.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
@@ -18,7 +17,7 @@ const anyNode = /run "pg_replica failover --allow-data-loss"\.$/;
 /** What `doctor` advises for the check, or for the node of that name. */
 function fix(about: string, nodes: Changes, changes: Partial<NodeView> = {}): string {
   const members = ["a", "b", "c"].map((name, index) => fakeMember(index + 1, name, nodes[name]));
-  const findings = diagnose(completeView(primaryView({ members, ...changes })));
+  const findings = diagnose(primaryView({ members, ...changes }));
   return findings.find(({ check, node }) => check === about || node === about)?.fix ?? "no finding";
 }
 
@@ -104,17 +103,20 @@ test("commits that wait for standbys are reported with the setting that releases
   const unsyncedSinceMs = new Map([2, 3].map((id) => [id, now - 60_000]));
   const waitingFor = decide(cluster, { unsyncedSinceMs });
   const advice = (rules: object) =>
-    fix("waiting", { b: rejoining, c: rejoining }, { ...quorum, waitingFor, policies: { quorum: rules } });
+    fix(
+      "waiting",
+      { b: rejoining, c: rejoining },
+      { ...quorum, waitingFor, commitsWait: true, policies: { quorum: rules } },
+    );
   assert.match(advice({}), /run "pg_replica config set pg_replica.synchronous=async"\.$/);
   assert.match(advice({ second_site: "preferred" }), /config unset quorum.second_site" and "pg_replica config set /);
   assert.match(advice({ second_site: "required", strict: true }), /config unset quorum.second_site quorum.strict"\.$/);
 });
 
-test("the advice follows an agent's data, and its words only if it is an older release", () => {
+test("the advice follows an agent's data, and not its words", () => {
   const waiting = (view: object) => fix("waiting", { b: rejoining, c: rejoining }, { ...quorum, ...view });
   assert.match(waiting({ waitingFor: "in other words", commitsWait: true }), /synchronous=async/);
   assert.doesNotMatch(waiting({ waitingFor: "commits wait", commitsWait: false }), /synchronous=async/);
-  assert.match(waiting({ waitingFor: "commits wait for 1 of b, c" }), /synchronous=async/);
 
   const unreachable = (member: object) => fix("b", { b: { ...dead, ...member } }, { quorum: false });
   const lockout = /credentials do not appear to match/;
@@ -123,7 +125,6 @@ test("the advice follows an agent's data, and its words only if it is an older r
     unreachable({ connectionFailure: "secret.example: no answer", credentialsDiffer: false }),
     lockout,
   );
-  assert.match(unreachable({ connectionFailure: "it does not know the cluster secret" }), lockout);
 });
 
 test("reinit is advised for a server that does not start, but only if there is a primary to clone", () => {

@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { GossipTable } from "../../../../src/agent/peers/gossip.js";
 import { completeFindings, completeGossip, completeView } from "../../../../src/control/diagnosis/older-releases.js";
 import { featureFailure } from "../../../../src/control/features.js";
 import { suspicionFinding } from "../../../../src/control/server/last-copy.js";
@@ -76,39 +75,6 @@ test("every fact survives the wire, and one of a newer release is ignored", () =
   assert.deepEqual(parseAppMessage(JSON.parse(JSON.stringify(sent))), { kind: "gossip", gossip: gossip(2, { facts }) });
 });
 
-test("gossip gets its facts from its findings only if it has none", () => {
-  const table = new GossipTable(
-    1,
-    () => 3000,
-    () => 0,
-  );
-  const readiness = { findings, hbaRevision: 0 };
-  table.note(2, { ...gossip(2), readiness });
-  table.note(3, { ...gossip(3), readiness, facts: {} });
-  table.note(4, gossip(4));
-  assert.deepEqual(
-    [2, 3, 4].map((id) => table.gossip.get(id)?.gossip.facts),
-    [facts, {}, undefined],
-  );
-});
-
-test("gossip says that commits wait by its words only if it lacks the field", () => {
-  const commitsWait = (sent: object) => completeGossip(gossip(2, sent)).commitsWait;
-  assert.equal(commitsWait({ waitingFor: "commits wait for 1 of b, c" }), true);
-  assert.equal(commitsWait({ waitingFor: "commits wait for 1 of b, c", commitsWait: false }), false);
-  assert.equal(commitsWait({ waitingFor: "b is slow" }), undefined);
-});
-
-test("a view gets its facts from its findings only if it has none", () => {
-  const { facts: _, ...old } = fakeMember(1, "a", { findings });
-  const { findings: _none, ...silent } = old;
-  const { members } = completeView(primaryView({ members: [old, { ...old, facts: {} }, silent] }));
-  assert.deepEqual(
-    members.map((member) => member.facts),
-    [facts, {}, undefined],
-  );
-});
-
 test("facts do not depend on the names and severities of findings, also in the reply to a check", () => {
   const renamed = findings.map((finding) => findingOf({}, finding));
   const stated = findingOf({ differs: true, closedPorts: [2] }, warn("lag"));
@@ -150,4 +116,12 @@ test("the facts of an older member are stale if it reports that its checks are s
   };
   assert.deepEqual(reporting("the readiness checks"), { isSlow: true, areStale: true });
   assert.deepEqual(reporting("backups"), { isSlow: true });
+});
+
+test("so are its facts in a view of 0.9.0, whose mismatches get their facts too", () => {
+  const findings = [featureFailure("the readiness checks", new Error("bug"))];
+  const members = [fakeMember(1, "a", { findings, facts: { isSlow: true }, mismatches: [warn("collation")] })];
+  const [member] = completeView(primaryView({ members })).members;
+  assert.deepEqual(member?.facts, { isSlow: true, areStale: true });
+  assert.deepEqual(factsOf(member?.mismatches ?? []), { sortsDifferently: true });
 });

@@ -68,7 +68,14 @@ test("--check and --dry-run start nothing", async (t) => {
 });
 
 test("a standby cluster, and a version that is not newer, are refused", async (t) => {
-  const standbyCluster = { leader: "a", hosts: [], slot: null, readsArchive: true, handedOver: null };
+  const standbyCluster = {
+    leader: "a",
+    hosts: [],
+    slot: null,
+    readsArchive: true,
+    handedOver: null,
+    wantsQuorum: false,
+  };
   await assert.rejects(upgrade(t, { view: { standbyCluster } }), /a standby cluster cannot be upgraded/);
   await assert.rejects(upgrade(t, {}, { to: 15 }), /already runs PostgreSQL 15/);
 });
