@@ -1,5 +1,5 @@
 # Prometheus alert rules for pg_replica. Load with rule_files; every node's http_port is a scrape target (/metrics).
-# A node in maintenance raises only the last alert.
+# A node in maintenance raises only the last alert, and PgReplicaSingleCopy if no other standby confirms commits.
 # When the targets have labels "cluster" or "node" of their own, set honor_labels: true for this job. Otherwise
 # Prometheus renames those of pg_replica, and clusters are counted together.
 groups:
@@ -93,7 +93,15 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster }} could not fail over if its primary failed"
           description: "Run pg_replica doctor for the cause and the fix."
-      # These four rules cover every finding, except those of the checks node, failover and waiting, which the rules above cover.
+      # The next six rules cover every finding, except those of the checks node, failover and waiting, which the rules above cover.
+      # Unlike a rule on pg_replica_commit_copies, the first is silent if a single copy was chosen, as in asynchronous mode.
+      - alert: PgReplicaSingleCopy
+        expr: max by (cluster) (pg_replica_findings{check="copies"})
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Commits of cluster {{ $labels.cluster }} have only one copy"
+          description: "They are lost if the primary's disk is. Run pg_replica doctor to see why no standby confirms them."
       - alert: PgReplicaCommitsLost
         expr: max by (cluster) (pg_replica_findings{check="loss"})
         for: 1m
@@ -121,7 +129,7 @@ groups:
           description: "Run pg_replica doctor for the cause and the fix."
       - alert: PgReplicaReadinessWarnings
         expr: >-
-          max by (cluster, member, check) (pg_replica_findings{level="warning", check!~"node|waiting|loss|streaming|replay|archiver|slotsync"})
+          max by (cluster, member, check) (pg_replica_findings{level="warning", check!~"node|waiting|copies|loss|streaming|replay|archiver|slotsync"})
           unless on (cluster, member) pg_replica_member_maintenance == 1
         for: 15m
         labels: { severity: warning }

@@ -11,6 +11,7 @@ import { diagnose } from "../control/diagnosis/diagnosis.js";
 import { failoverOutlook } from "../control/diagnosis/outlook.js";
 import type { ServerState } from "../control/peers/gossip.js";
 import type { Finding } from "../control/values/findings.js";
+import { commitCopies } from "../control/view/copies.js";
 import { recentlyLostTransactions } from "../control/view/losses.js";
 import type { MemberView, NodeView } from "../control/view/node-view.js";
 import { dcsLastSeen, isUnlocked, toBytes } from "./bodies.js";
@@ -95,6 +96,11 @@ const ownMetrics: readonly Metric[] = [
     name: "lost_transactions",
     help: "Committed transactions that failovers were found to have lost in the last day; absent while that is unknown.",
     value: ofCluster((view) => recentlyLostTransactions(view.losses)),
+  },
+  {
+    name: "commit_copies",
+    help: "Least number of nodes that have a commit on disk when it is acknowledged; absent without a primary.",
+    value: ofCluster(commitCopies),
   },
   {
     name: "failover_ready",

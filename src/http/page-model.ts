@@ -11,6 +11,7 @@ import {
 } from "../control/diagnosis/problems.js";
 import type { HistoryEntry } from "../control/state/control-state.js";
 import { formatToken } from "../control/values/token.js";
+import { describeSingleCopy, singleCopy } from "../control/view/copies.js";
 import type { MemberView, NodeView } from "../control/view/node-view.js";
 import { withAlignedPositions } from "../control/view/positions.js";
 import { describeUpstream, standbyLeaderOf, whyNoQuorum, whyNotPromoted } from "../control/view/progress.js";
@@ -63,6 +64,8 @@ export interface PageReadiness {
   readonly problems: readonly PageProblem[];
   /** The line that precedes the verdicts while the primary accepts writes. */
   readonly writes?: string;
+  /** Says that commits have only one copy, if that was chosen. Otherwise a verdict says it. */
+  readonly note?: string;
 }
 
 /**
@@ -84,6 +87,8 @@ export interface PageState extends PageCards {
   readonly term: number;
   readonly phase: NodeView["phase"];
   readonly synchronous: NodeView["synchronous"];
+  /** As in `NodeView`. */
+  readonly awaitsQuorumMode?: true;
   readonly paused: boolean;
   readonly quorum: boolean;
   /** Follows the node's name. Present only without `quorum`. */
@@ -148,6 +153,7 @@ export function pageState(fullView: NodeView, takesChanges: boolean, nowMs: numb
     term: view.self.term,
     phase: view.phase,
     synchronous: view.synchronous,
+    ...(view.awaitsQuorumMode && { awaitsQuorumMode: true }),
     paused: view.paused,
     quorum: view.quorum,
     ...(!view.quorum && { whyNoQuorum: whyNoQuorum(view) }),
@@ -175,11 +181,13 @@ function pageReadiness(view: NodeView, findings: readonly Diagnosis[]): PageRead
   const outlook = failoverOutlook(view);
   const problems = groupByCause(findings);
   const writes = writesVerdict(view, outlook, problems);
+  const single = singleCopy(view);
   return {
     ready: outlook.ready,
     findings,
     verdicts: verdictsOf(view, outlook, problems),
     ...(writes && { writes: writes.text }),
+    ...(single?.isChosen && { note: describeSingleCopy(single) }),
     problems: problems.map(({ level, cause: { node, problem }, fixes, effects }) => ({
       level,
       node,

@@ -110,10 +110,12 @@ export function pill(state: PageState): { readonly text: string; readonly tone: 
   const { readiness } = state;
   const blocker = readiness.findings.find(({ blocks }) => blocks.includes("writes"));
   if (blocker) return { text: blocker.check === "waiting" ? "commits are waiting" : "writes may fail", tone: "bad" };
+  const tone = readinessTone(readiness);
+  const alarm = tone === "bad" ? tone : "warn";
+  if (readiness.findings.some(({ check }) => check === "copies")) return { text: "only one copy", tone: alarm };
   if (state.paused) return { text: "failover paused", tone: "warn" };
   const troubled = state.members.some((member) => memberTone(member) !== "idle" && memberTone(member) !== "good");
-  const tone = readinessTone(readiness);
-  if (troubled) return { text: "degraded", tone: tone === "bad" ? tone : "warn" };
+  if (troubled) return { text: "degraded", tone: alarm };
   if (!readiness.ready) return { text: "cannot fail over", tone };
   return { text: { bad: "needs repair", warn: "needs attention", good: "healthy" }[tone], tone };
 }
@@ -126,8 +128,9 @@ export function readinessTone({ verdicts, problems }: PageReadiness): Exclude<To
 }
 
 /** Names the mode that is in force, which decides whether a failover can lose commits. */
-export function modeText({ synchronous, upstream }: PageState): string {
+export function modeText({ synchronous, awaitsQuorumMode, upstream }: PageState): string {
   if (upstream !== undefined) return "Standby cluster";
+  if (awaitsQuorumMode) return "Quorum mode is not in force yet";
   return synchronous === "quorum" ? "Quorum mode" : "Asynchronous mode";
 }
 

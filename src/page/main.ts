@@ -1,4 +1,5 @@
 /** Entry point of the status page: renders the event stream and reports a lost connection. */
+import { eventTitle } from "../control/view/event-titles.js";
 import type { PageEvent, PageMember, PageState } from "../http/page-model.js";
 import { Actions } from "./actions.js";
 import { showCards } from "./cards.js";
@@ -128,7 +129,7 @@ function showEvents(events: readonly PageEvent[]): void {
   setText(byId("last-change"), lastChangeText(events, dateTimeText));
   byId("events").replaceChildren(
     ...[...events].reverse().map((event) => {
-      const chip = element("span", { class: "chip", "data-tone": eventTone(event.kind) }, event.kind);
+      const chip = element("span", { class: "chip", "data-tone": eventTone(event.kind) }, eventTitle(event.kind));
       const time = element("time", { datetime: new Date(event.atMs).toISOString() }, eventTimeText(event.atMs));
       return element("li", {}, time, chip, element("span", {}, event.text));
     }),

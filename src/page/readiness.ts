@@ -10,8 +10,10 @@ export function showReadiness(readiness: PageReadiness | undefined): void {
   if (!hasChanged(byId("readiness"), readiness)) return;
   byId("readiness").hidden = readiness === undefined;
   if (readiness === undefined) return;
-  const { writes, verdicts, problems } = readiness;
+  const { writes, verdicts, problems, note } = readiness;
   setText(byId("outlook"), [...(writes === undefined ? [] : [writes]), ...verdicts.map(({ text }) => text)].join("\n"));
+  byId("note").hidden = note === undefined;
+  setText(byId("note"), note ?? "");
   setTone(byId("verdict"), readinessTone(readiness));
   byId("findings").replaceChildren(...problems.map(problemItem));
 }

@@ -185,7 +185,7 @@ scenario(
             await sees(page, `.edge[data-to=${name}]`, / B/);
             await sees(page, `#rows tr[data-member=${name}]`, /Replica.*streaming/);
           }
-          await sees(page, "#events li", "opened");
+          await sees(page, "#events li .chip", "Primary open");
           await sees(page, "#events time", /^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}$/);
           await waitInPage(page, `document.querySelectorAll(".plot canvas").length === 2`);
           await sees(page, "#last-change", `Node ${primary} has been the primary since`);
@@ -229,7 +229,7 @@ scenario("the page follows a failover without a reload", async (cluster) => {
     await sees(page, "#headline", `${next.name} is the primary, and`);
     await sees(page, `#rows tr[data-member=${next.name}]`, "Primary");
     await sees(page, `#rows tr[data-member=${primary}]`, /Stopped.*unreachable/);
-    await sees(page, "#events li", `promote`);
+    await sees(page, "#events li .chip", "Primary chosen");
     await sees(page, "#last-change", `failover from ${primary} to ${next.name}`);
     await sees(page, `#rows tr[data-member=${next.name === standby ? other : standby}]`, /Replica.*streaming/);
     await sees(

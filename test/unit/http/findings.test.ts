@@ -99,7 +99,39 @@ test("a finding of any check and level raises exactly one alert", () => {
   assert.deepEqual(alertsFor({ check: "novel", level: "warning" }), ["PgReplicaReadinessWarnings"]);
   assert.deepEqual(alertsFor({ check: "novel", level: "unknown" }), ["PgReplicaReadinessUnknown"]);
   assert.deepEqual(alertsFor({ check: "loss", level: "warning" }), ["PgReplicaCommitsLost"]);
+  assert.deepEqual(alertsFor({ check: "copies", level: "warning" }), ["PgReplicaSingleCopy"]);
   for (const check of ["streaming", "replay", "archiver", "slotsync"]) {
     for (const level of ["error", "warning"]) assert.deepEqual(alertsFor({ check, level }), ["PgReplicaStalled"]);
   }
+});
+
+test("a single copy is in the metrics and on the page, but raises an alert only if it was not chosen", async () => {
+  const shown = async (changes: Parameters<typeof primaryView>[0]) => {
+    const view = primaryView(changes);
+    const metrics = await renderMetrics(view);
+    const { verdicts, note } = pageState(view, false).readiness;
+    return {
+      copies: /^pg_replica_commit_copies\S+ (\d+)$/m.exec(metrics)?.[1],
+      alerts: diagnose(view).some(({ check, level }) => alertsFor({ check, level }).includes("PgReplicaSingleCopy")),
+      page: [...verdicts.map(({ text }) => text), note ?? ""].join("\n").match(/only one copy: .*/g),
+    };
+  };
+  const quorum = (members: number[], acks: number) => ({ synchronous: "quorum", syncSet: { members, acks } }) as const;
+  assert.deepEqual(await shown(quorum([2, 3], 1)), { copies: "2", alerts: false, page: null });
+  assert.deepEqual(await shown(quorum([], 0)), {
+    copies: "1",
+    alerts: true,
+    page: ["only one copy: b and c do not confirm them."],
+  });
+  assert.deepEqual(await shown({ synchronous: "async" }), {
+    copies: "1",
+    alerts: false,
+    page: ["only one copy: the cluster is in asynchronous mode."],
+  });
+  assert.deepEqual(await shown({ ...quorum([], 0), members: [fakeMember(1, "a")] }), {
+    copies: "1",
+    alerts: false,
+    page: ["only one copy: the cluster has no standby."],
+  });
+  assert.deepEqual(await shown({ ...quorum([], 0), quorum: false }), { copies: undefined, alerts: false, page: null });
 });

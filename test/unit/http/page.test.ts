@@ -156,6 +156,8 @@ test("the pill is never healthy above a warning or an error", () => {
   assert.deepEqual(pillWith(finding), { text: "needs attention", tone: "warn" });
   assert.deepEqual(pillWith({ ...finding, level: "error" }), { text: "needs repair", tone: "bad" });
   assert.deepEqual(pillWith({ ...finding, level: "unknown" }), { text: "healthy", tone: "good" });
+  const single = pageState(primaryView({ synchronous: "quorum", syncSet: { members: [], acks: 0 } }), false);
+  assert.equal(pill(single).text, "only one copy");
   const alone = pageState(primaryView({ members: [fakeMember(1, "a")] }), false);
   assert.deepEqual(pill(alone), { text: "cannot fail over", tone: "bad" });
 });
@@ -187,6 +189,7 @@ test("the time of an event has its date", () => {
 test("the page names the mode that is in force", () => {
   assert.equal(modeText(pageState(primaryView({ synchronous: "async" }), false)), "Asynchronous mode");
   assert.equal(modeText(pageState(primaryView({ synchronous: "quorum" }), false)), "Quorum mode");
+  assert.equal(modeText(pageState(primaryView({ awaitsQuorumMode: true }), false)), "Quorum mode is not in force yet");
 });
 
 test("a cluster that an operation has stopped is not shown as failed", () => {
