@@ -12,6 +12,7 @@ import { waitFor } from "../../harness/wait.js";
 import { copyTo, fillSegment } from "../../support/archives.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
+import { freezeReceivers } from "../../support/freeze.js";
 import { configureHttpToken } from "../../support/http-token.js";
 import { trapPromotion } from "../../support/promotion-trap.js";
 import { succeed } from "../../support/slots.js";
@@ -178,12 +179,12 @@ scenario(
           await sees(page, "#pill", "healthy");
           await sees(page, "h1", "orders");
           await sees(page, "#outlook", new RegExp(`^${primary} accepts writes\\.\\sFailover would work now`));
-          await sees(page, "#mode", "Asynchronous mode");
+          await sees(page, "#mode", /^Quorum mode$/);
           await sees(page, "#headline", `${primary} is the primary, and 2 of 2 standbys are streaming.`);
           await sees(page, `.node[data-member=${primary}]`, "Primary");
           for (const name of [standby, other]) {
             await sees(page, `.edge[data-to=${name}]`, / B/);
-            await sees(page, `#rows tr[data-member=${name}]`, /Replica.*streaming/);
+            await sees(page, `#rows tr[data-member=${name}]`, /Quorum standby.*streaming/);
           }
           await sees(page, "#events li .chip", "Primary open");
           await sees(page, "#events time", /^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}$/);
@@ -201,6 +202,34 @@ scenario(
     }
   },
 );
+
+scenario("the page says when commits wait, and when they have only one copy", async (cluster) => {
+  const { primary, standby, other } = await standbysOf(cluster);
+  await onPage(cluster, standby, async (page) => {
+    await sees(page, "#pill", "healthy");
+    const receivers = await freezeReceivers(cluster, [standby, other]);
+    const commit = ask(cluster, primary, "CREATE TABLE waits ()", { query_timeout: deadlineMs });
+    try {
+      await sees(page, "#pill", "commits are waiting");
+      await sees(page, "#outlook", /^No node accepts writes: commits wait/);
+      assert.equal(await page.getByText(`${primary} accepts writes`).count(), 0);
+      await page.screenshot({ fullPage: true, path: join(keptImages, "waiting.png") });
+    } finally {
+      receivers.thaw();
+      await commit;
+    }
+    await sees(page, "#pill", "healthy");
+
+    await succeed(cluster, primary, "config", "set", "pg_replica.synchronous=async", "--yes");
+    await sees(page, "#mode", "Asynchronous mode");
+    await sees(page, "#note", "Commits have only one copy: the cluster is in asynchronous mode.");
+    await page.screenshot({ path: join(keptImages, "single-copy.png") });
+    await succeed(cluster, primary, "config", "set", "pg_replica.synchronous=quorum", "--yes");
+    await sees(page, "#mode", /^Quorum mode$/);
+    await sees(page, "#pill", "healthy");
+    assert.equal(await page.locator("#note").isVisible(), false);
+  });
+});
 
 scenario("the page draws no missing primary while it connects", async (cluster) => {
   await onPage(cluster, (await standbysOf(cluster)).standby, async (page) => {
@@ -231,7 +260,7 @@ scenario("the page follows a failover without a reload", async (cluster) => {
     await sees(page, `#rows tr[data-member=${primary}]`, /Stopped.*unreachable/);
     await sees(page, "#events li .chip", "Primary chosen");
     await sees(page, "#last-change", `failover from ${primary} to ${next.name}`);
-    await sees(page, `#rows tr[data-member=${next.name === standby ? other : standby}]`, /Replica.*streaming/);
+    await sees(page, `#rows tr[data-member=${next.name === standby ? other : standby}]`, /Quorum standby.*streaming/);
     await sees(
       page,
       "#findings li",
