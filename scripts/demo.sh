@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
 # Installs pg_replica and runs a three-node cluster on this machine, in a temporary directory and on free ports.
 #   scripts/demo.sh              display the cluster until Ctrl-C
-#   scripts/demo.sh --failover   kill the primary three times, and report what a client saw and lost
-#   scripts/demo.sh --quorum     use quorum mode from the start
+#   scripts/demo.sh --failover   kill the primary twice under load, and check every acknowledged commit
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
 

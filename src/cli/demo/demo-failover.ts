@@ -1,12 +1,9 @@
 /**
  * `demo --failover`: writes a row that no standby receives and switches off the primary's host. A multi-host client must
- * be able to write again, and the old primary must rejoin without that row. In quorum mode, the row must not have been
- * acknowledged, and every acknowledged row must survive. If only the server crashes, such a row must survive in
- * asynchronous mode too.
+ * be able to write again, and the old primary must rejoin without that row.
  */
 import type pg from "pg";
 import type { HistoryEntry } from "../../control/state/control-state.js";
-import { tokensEqual } from "../../control/values/token.js";
 import { toClientConfig } from "../../postgres/client/conninfo.js";
 import { type Acknowledgement, ClusterWriter, prepareTable, withClient } from "./cluster-writer.js";
 import type { DemoCluster, DemoNode } from "./demo-cluster.js";
@@ -35,46 +32,25 @@ const table = "demo_writes";
 const unreplicatedId = 0;
 const deadlineMs = 60_000;
 
-/**
- * Kills the primary's postmaster just after a commit that no standby has. For asynchronous mode only.
- * @throws Error if an acknowledged row is lost
- */
-export function runCrashRound(cluster: DemoCluster): Promise<FailoverResult> {
-  return withWriter(cluster, async (writer, old) => {
-    await writeUnreplicated(cluster, old);
-    const faultWallMs = Date.now();
-    const faultMs = performance.now();
-    const { token } = await old.view();
-    old.killPostmaster();
-    const witness = cluster.nodes.find((node) => node !== old) as DemoNode;
-    const isNew = async () => {
-      const view = await witness.view();
-      return (view.phase === "steady" && !tokensEqual(view.token, token)) || `the primary is ${view.primary}`;
-    };
-    await cluster.waitFor("a new primary", isNew, deadlineMs);
-    const { server } = await waitForWriter(cluster, writer, performance.now());
-    const first = writer.acknowledged.find(
-      (write) => write.server === server && write.sentMs >= faultMs,
-    ) as Acknowledgement;
-    await cluster.waitForHealthy(deadlineMs);
-    const commits = await countCommits(cluster, cluster.node(server), writer, [unreplicatedId]);
-    expectNoLoss(commits);
-    const steps = [...historySteps((await witness.view()).history, faultWallMs), firstWriteStep(first, faultMs)];
-    return { from: old.name, to: server, steps, ...commits };
-  });
-}
+/** Runs `statement` on `primary` so that no standby receives it. `acknowledged` gives its eventual outcome. */
+export type BlockedWrite = (
+  cluster: DemoCluster,
+  primary: DemoNode,
+  statement: string,
+) => Promise<{ readonly acknowledged: Promise<boolean> }>;
 
 /**
  * Kills every process of the primary just after a commit that no standby has, and starts that node again.
- * @param mode the mode that the cluster is in
+ * @param write the default is for quorum mode
  * @throws Error that says which check failed and what was seen instead
  */
-export function runHostLossRound(cluster: DemoCluster, mode: "async" | "quorum"): Promise<FailoverResult> {
+export function runHostLossRound(
+  cluster: DemoCluster,
+  write: BlockedWrite = beginUnreplicated,
+): Promise<FailoverResult> {
   return withWriter(cluster, async (writer, old) => {
     const logBefore = (await old.logTail(100_000)).length;
-    if (mode === "quorum") await waitForQuorum(cluster, old);
-    const waiting = mode === "quorum" ? await beginUnreplicated(cluster, old) : null;
-    if (waiting === null) await writeUnreplicated(cluster, old);
+    const blocked = await write(cluster, old, `INSERT INTO ${table} (id) VALUES (${unreplicatedId})`);
     const faultMs = performance.now();
     const faultWallMs = Date.now();
     await old.killHost();
@@ -91,9 +67,7 @@ export function runHostLossRound(cluster: DemoCluster, mode: "async" | "quorum")
       throw new Error(`${old.name} was not rewound (${rejoined?.[0] ?? "its log shows no rejoin"})`);
     }
     await expectRowGone(cluster, old, fresh);
-    if (await waiting?.acknowledged) throw new Error(`${old.name} acknowledged a row that no standby had`);
-    const commits = await countCommits(cluster, fresh, writer, waiting === null ? [unreplicatedId] : []);
-    if (mode === "quorum") expectNoLoss(commits);
+    const commits = await countCommits(cluster, fresh, writer, (await blocked.acknowledged) ? [unreplicatedId] : []);
     const steps = [
       ...historySteps((await fresh.view()).history, faultWallMs),
       firstWriteStep(first, faultMs),
@@ -101,11 +75,6 @@ export function runHostLossRound(cluster: DemoCluster, mode: "async" | "quorum")
     ];
     return { from: old.name, to: fresh.name, steps, ...commits };
   });
-}
-
-export async function enableQuorumMode(cluster: DemoCluster): Promise<void> {
-  const { pgdata } = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
-  await cluster.run(["config", "set", "pg_replica.synchronous=quorum", "--yes", "-D", pgdata]);
 }
 
 /** Runs `work` once a client is writing to a new table on the primary. */
@@ -171,15 +140,6 @@ async function waitForWriter(
   return find() as Acknowledgement;
 }
 
-/** Commits a row in asynchronous mode with the walsenders frozen, so that no standby receives it. */
-async function writeUnreplicated(cluster: DemoCluster, node: DemoNode): Promise<void> {
-  await withClient(serverConfig(cluster, node), async (client) => {
-    const { rows } = await client.query<{ pid: number }>("SELECT pid FROM pg_stat_replication");
-    for (const { pid } of rows) process.kill(pid, "SIGSTOP");
-    await client.query(`INSERT INTO ${table} (id) VALUES ($1)`, [unreplicatedId]);
-  });
-}
-
 /** Waits until commits need an acknowledgement from either of the two standbys. */
 export async function waitForQuorum(cluster: DemoCluster, node: DemoNode): Promise<void> {
   await withClient(serverConfig(cluster, node), (client) =>
@@ -198,16 +158,13 @@ export async function waitForQuorum(cluster: DemoCluster, node: DemoNode): Promi
   );
 }
 
-/** Resolves once the commit is waiting for a standby. `acknowledged` gives its eventual outcome. */
-async function beginUnreplicated(
-  cluster: DemoCluster,
-  node: DemoNode,
-): Promise<{ readonly acknowledged: Promise<boolean> }> {
+/** Freezes the WAL senders, and resolves once the commit is waiting for a standby. */
+async function beginUnreplicated(cluster: DemoCluster, node: DemoNode, statement: string): ReturnType<BlockedWrite> {
+  await waitForQuorum(cluster, node);
   const config = serverConfig(cluster, node);
   return withClient(config, async (client) => {
     const { rows } = await client.query<{ pid: number }>("SELECT pid FROM pg_stat_replication");
     for (const { pid } of rows) process.kill(pid, "SIGSTOP");
-    const statement = `INSERT INTO ${table} (id) VALUES (${unreplicatedId})`;
     const acknowledged = withClient(config, (writer) => writer.query(statement)).then(
       () => true,
       () => false,
@@ -237,10 +194,6 @@ async function countCommits(
   );
   const there = new Set(rows.map(({ id }) => Number(id)));
   return { acknowledged: told.length, lost: told.filter((id) => !there.has(id)).length };
-}
-
-function expectNoLoss({ acknowledged, lost }: Commits): void {
-  if (lost > 0) throw new Error(`${lost} of ${acknowledged} acknowledged rows are gone`);
 }
 
 async function expectRowGone(cluster: DemoCluster, old: DemoNode, fresh: DemoNode): Promise<void> {

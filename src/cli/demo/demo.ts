@@ -15,8 +15,6 @@ export interface DemoFlags {
   readonly bindir?: string;
   /** Kill primaries and check the guarantees, instead of displaying the cluster. */
   readonly failover?: boolean;
-  /** With `pg_replica.synchronous = quorum`. */
-  readonly quorum?: boolean;
 }
 
 const refreshMs = 1000;
@@ -30,7 +28,6 @@ export async function runDemo(flags: DemoFlags, terminal: Terminal): Promise<voi
     directory,
     bindir: flags.bindir,
     names: ["db1", "db2", "db3"],
-    settings: flags.quorum === true ? { "pg_replica.synchronous": "quorum" } : {},
     onStep: (text) => terminal.note(text),
   });
   try {
@@ -38,7 +35,7 @@ export async function runDemo(flags: DemoFlags, terminal: Terminal): Promise<voi
     if (flags.failover === true) {
       if (stop.signal.aborted) throw interruption();
       terminal.print(await describe(cluster, terminal));
-      await tellFailovers(cluster, flags.quorum === true, terminal, stop.signal);
+      await tellFailovers(cluster, terminal, stop.signal);
       return;
     }
     const stopper = terminal.interactive ? "Ctrl-C" : `"kill ${process.pid}"`;

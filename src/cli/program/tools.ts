@@ -1,5 +1,5 @@
 /** The demo, the support report and shell completion. */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import type { DemoFlags } from "../demo/demo.js";
 import type { ReportFlags } from "../inspect/report.js";
 import { configFileOption, withDataDirectory } from "../options/options.js";
@@ -13,7 +13,7 @@ export function addToolCommands(program: Command, terminal: Terminal): void {
     .option("--directory <directory>", "empty or new directory for the cluster (default: a temporary directory)")
     .option("--bindir <directory>", "directory of the PostgreSQL executables")
     .option("--failover", "kill the primary repeatedly, verify the guarantees, print a timeline and exit")
-    .option("--quorum", "use quorum mode, which loses no acknowledged commit")
+    .addOption(new Option("--quorum", "has no effect, because quorum mode is the default").hideHelp())
     .action(async (flags: DemoFlags) => (await import("../demo/demo.js")).runDemo(flags, terminal));
   withDataDirectory(program.command("report"))
     .description("collect this node's state, configuration and logs for support, without secrets")

@@ -4,7 +4,8 @@
 
 import assert from "node:assert/strict";
 import pg from "pg";
-import { runHostLossRound, serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
+import { type BlockedWrite, runHostLossRound, serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { failoverTimeoutMs, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor, waitForText } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
@@ -13,10 +14,19 @@ import { freezeHost } from "../../support/freeze.js";
 import { trapPromotion } from "../../support/promotion-trap.js";
 import { configure, setCrashRecoveryTimeout } from "../../support/settings.js";
 
-const { scenario, underLoad } = useCluster();
+const { scenario, underLoad } = useCluster({ settings: { "pg_replica.synchronous": "async" } });
+
+const commitUnreplicated: BlockedWrite = (cluster, primary, statement) =>
+  withClient(serverConfig(cluster, primary), async (client) => {
+    const { rows } = await client.query<{ pid: number }>("SELECT pid FROM pg_stat_replication");
+    for (const { pid } of rows) process.kill(pid, "SIGSTOP");
+    await client.query(statement);
+    return { acknowledged: Promise.resolve(true) };
+  });
 
 underLoad("a primary whose host dies is replaced, and rewound without its unreplicated rows", async (cluster, load) => {
-  const { from, to } = await runHostLossRound(cluster, "async");
+  const { from, to, lost } = await runHostLossRound(cluster, commitUnreplicated);
+  assert(lost > 0);
   assert.notEqual(to, from);
   await settle(load, "unreplicated");
 });

@@ -14,14 +14,17 @@ after(() => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-test("demo --failover loses commits only where it has said so, and stops its servers", async () => {
+test("demo --failover loses no acknowledged commit, and stops its servers", async () => {
   const output = await runTool("pg_replica", ["demo", "--failover", "--directory", directory, "--bindir", bindir]);
-  const [start = "", crash = "", async = "", quorum = "", ...more] = output.split(/^\d\. /m);
-  assert.match(start, /Status page: http:\/\/127\.0\.0\.1:\d+\/\n.*causes 3 failures/s);
-  assert.match(crash, /^PostgreSQL crashes.*The client commits again.*Lost: 0 of [1-9]/s);
-  assert.match(async, /asynchronous mode.*on purpose.*The client commits again.*rewound.*Lost: [1-9]/s);
-  assert.match(quorum, /quorum mode.*The client commits again.*rewound.*Lost: 0 of [1-9].*All checks passed/s);
-  assert.deepEqual(more, []);
+  const [start = "", ...rounds] = output.split(/^\d\. /m);
+  assert.match(start, /Status page: http:\/\/127\.0\.0\.1:\d+\/\n.*causes 2 failures/s);
+  assert.equal(rounds.length, 2);
+  for (const round of rounds)
+    assert.match(
+      round,
+      /host is lost.*The client commits again.*rewound.*All [1-9]\d* acknowledged commits are on db/s,
+    );
+  assert.match(output, /All checks passed/);
   assert.doesNotMatch(output, /Ctrl-C/);
   for (const name of names) assert(!existsSync(join(directory, name, "postmaster.pid")), `${name} is still running`);
 });

@@ -59,8 +59,8 @@ underLoad("a failed primary is replaced and rewound without a superuser connecti
      CREATE FUNCTION public.pg_read_binary_file(text, int, int, boolean) RETURNS bytea LANGUAGE sql
        AS 'INSERT INTO public.trap VALUES (1); SELECT pg_catalog.pg_read_binary_file($1, $2::bigint, $3::bigint, $4)'`,
   );
-  await runHostLossRound(cluster, "async");
-  await settle(load, "unreplicated");
+  assert.equal((await runHostLossRound(cluster)).lost, 0);
+  await settle(load, "none");
   await expectRole(cluster, role);
   const logs = (await Promise.all(cluster.nodes.map((node) => node.logTail(Number.MAX_SAFE_INTEGER)))).join("\n");
   const came = new Set(
