@@ -1,7 +1,7 @@
 /** Starts and ends a node's maintenance. */
 
 import * as v from "valibot";
-import { maintenanceRisks } from "../../control/membership/maintenance.js";
+import { maintenanceRisks } from "../../control/diagnosis/commit-risks.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { Member } from "../../control/state/member.js";
 import { CommandError } from "../errors.js";

@@ -9,6 +9,7 @@ import type { NodeView } from "../../control/view/node-view.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { removalCommand } from "../../storage/deletion.js";
 import { requireDirectory } from "../client/agent-client.js";
+import { warnOfCommits } from "../client/preflight.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type LeavingFeature, type LeavingScope, leavingFeatures } from "../features.js";
 import { findNodeBindir } from "../node/bindir.js";
@@ -67,6 +68,7 @@ export async function runLeave(flags: LeaveFlags, terminal: Terminal): Promise<v
   const server = node.isWitness ? null : planServer(node, findNodeBindir(node.pgdata, flags.bindir));
   const scope = { agents: agentsOf(node, planned.view) };
   terminal.print(describeDeparture(node, planned, server, describeFeatures(features, server, scope)));
+  if (planned.agent && planned.view) warnOfCommits(planned.view, terminal, { removed: [node.nodeId] });
   if (!(await isAgreed(terminal, "leave pg_replica", consent))) return;
   const { departure, agent } = await decide(node, isForced);
   if (!isDeepStrictEqual(departure, planned.departure))

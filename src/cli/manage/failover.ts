@@ -22,7 +22,7 @@ import {
   whyNotPromoted,
 } from "../../control/view/progress.js";
 import { type AgentClient, memberNamed, readInformedView, readLaterView, readView } from "../client/agent-client.js";
-import { dryRun } from "../client/preflight.js";
+import { dryRun, warnOfCommits } from "../client/preflight.js";
 import { propose } from "../client/propose.js";
 import { CliError, exitCodes } from "../errors.js";
 import { formatBytes, printable } from "../output/formats.js";
@@ -37,6 +37,8 @@ export interface FailoverOptions extends ChangeOptions {
   readonly kind: "switchover" | "failover";
   readonly candidate: string | null;
   readonly allowDataLoss: boolean;
+  /** The caller has already said what becomes of commits. */
+  readonly hasWarned?: boolean;
   /** How long to wait for the new primary. */
   readonly deadlineMs: number;
 }
@@ -49,6 +51,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   checkRequest(before, options);
   const planned = options.kind === "switchover";
   const what = `${options.kind} from ${before.primary ?? "no primary"} to ${options.candidate ?? "the most advanced standby"}${options.allowDataLoss ? ", accepting the loss of data" : ""}`;
+  if (!options.hasWarned) warnOfCommits(before, terminal, { successor: options.candidate });
   warnOfSlots(before, options.candidate, terminal);
   warnOfArchiving(before, options.candidate, terminal);
   if (!planned) warnOfLongReplay(before, options.candidate, terminal);
@@ -106,9 +109,17 @@ export function warnOfSlots(view: NodeView, candidate: string | null, terminal: 
   );
 }
 
-/** A standby does not archive, so the fault has had no effect yet. A null `candidate` means any standby. */
-export function warnOfArchiving(view: NodeView, candidate: string | null, terminal: Terminal): void {
-  const faults = ["repository", "archive_command", "environment"];
+/**
+ * A standby does not archive, so the fault has had no effect yet. A null `candidate` means any standby.
+ * @param willArchive true if the candidate is about to be restarted with a new archive_mode
+ */
+export function warnOfArchiving(
+  view: NodeView,
+  candidate: string | null,
+  terminal: Terminal,
+  willArchive = false,
+): void {
+  const faults = ["repository", "environment", ...(willArchive ? [] : ["archive_command"])];
   for (const { name, role, findings = [] } of view.members) {
     if (candidate === null ? role !== "standby" : name !== candidate) continue;
     const fault = findings.find(({ check, subject }) => check === "backup" && faults.includes(subject));

@@ -116,6 +116,7 @@ export async function runForceQuorum(
     terminal.print(
       "them could continue as the old cluster, with a second primary. Move their data directories aside before they join again.",
     );
+    terminal.print("Until another node has joined, new commits will have a single copy.");
     for (const line of describeLosses(state, own, readControlFile(pgdata), survivors)) terminal.print(line);
     if (await hasMissedGeneration(state, own.id, stateDir)) {
       terminal.print(

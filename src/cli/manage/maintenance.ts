@@ -1,5 +1,5 @@
 /** `maintenance`: takes a node out of service or returns it. */
-import { maintenanceRisks } from "../../control/membership/maintenance.js";
+import { maintenanceRisks } from "../../control/diagnosis/commit-risks.js";
 import { type AgentClient, memberNamed, readInformedView } from "../client/agent-client.js";
 import { dryRun } from "../client/preflight.js";
 import { CliError } from "../errors.js";

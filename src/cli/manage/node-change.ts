@@ -9,7 +9,7 @@ import type { MemberView, NodeView } from "../../control/view/node-view.js";
 import { withoutConnectionsText } from "../../control/view/progress.js";
 import { Deadline } from "../../postgres/deadline.js";
 import { type AgentClient, readInformedView } from "../client/agent-client.js";
-import { dryRun } from "../client/preflight.js";
+import { dryRun, warnOfCommits } from "../client/preflight.js";
 import { retry } from "../client/retry.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
@@ -55,6 +55,7 @@ export async function runReinit(
   const args = source === undefined ? { node } : { node, source };
   if (options.dryRun) await whenReachable(node, terminal, () => dryRun(agent, "reinit", args));
   const what = `discard the data of ${node} and clone it from ${describeCloneSource(source, hasRepository(view))}`;
+  warnOfCommits(view, terminal, { rebuilt: [node] });
   if (!(await isAgreed(terminal, what, options))) return;
   const before = await whenReachable(node, terminal, async () => {
     const { self } = await agent.call("nodeView", { node });

@@ -3,7 +3,7 @@
 import type { MemberView, NodeView } from "../../control/view/node-view.js";
 import { healthyPrimary } from "../../control/view/progress.js";
 import { type AgentClient, memberNamed, readInformedView, readView } from "../client/agent-client.js";
-import { dryRun } from "../client/preflight.js";
+import { dryRun, warnOfCommits } from "../client/preflight.js";
 import { propose } from "../client/propose.js";
 import { waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -40,6 +40,7 @@ export async function runRemove(
       if (!(isPrimary && error instanceof CliError && error.code === "is-primary")) throw error;
     });
   }
+  warnOfCommits(before, terminal, { removed: [node], ...(isPrimary && { successor: null }) });
   if (!(await isAgreed(terminal, what, options))) return;
   if (isPrimary) await switchOver(agent, before, options.deadlineMs, terminal);
   const isGone = async () => {
@@ -74,7 +75,7 @@ export async function runRemove(
 /** Shuts the primary down cleanly. If it is dead or partitioned, this becomes the failover that is due anyway. */
 async function switchOver(agent: AgentClient, before: NodeView, deadlineMs: number, terminal: Terminal): Promise<void> {
   const kind = healthyPrimary(before) === undefined ? "failover" : "switchover";
-  const options = { candidate: null, allowDataLoss: false, deadlineMs, yes: true, dryRun: false };
+  const options = { candidate: null, allowDataLoss: false, deadlineMs, yes: true, dryRun: false, hasWarned: true };
   await runFailover(agent, { ...options, kind }, terminal);
 }
 

@@ -1,6 +1,6 @@
 /** `restart`: restarts one server, starts a rolling restart, or schedules a restart. */
 
-import { type PendingByNode, planFor } from "../../agent/operations/rolling-restart/plan.js";
+import { type PendingByNode, planFor, type RestartOrder } from "../../agent/operations/rolling-restart/plan.js";
 import {
   awaitReturn,
   baselineOf,
@@ -11,6 +11,7 @@ import {
 import type { NodeView } from "../../control/view/node-view.js";
 import type { PendingRestart } from "../../postgres/observation.js";
 import { type AgentClient, readInformedView } from "../client/agent-client.js";
+import { warnOfCommits } from "../client/preflight.js";
 import { rethrowForCli } from "../operations/errors.js";
 import { printReport } from "../operations/progress.js";
 import { localContext, runOperation } from "../operations/run.js";
@@ -43,14 +44,20 @@ export async function runRestart(agent: AgentClient, options: RestartOptions, te
   if (switchover !== null) {
     await agent.call("preflight", { target: switchover.to });
     warnOfSlots(view, switchover.to, terminal);
-    warnOfArchiving(view, switchover.to, terminal);
+    warnOfArchiving(view, switchover.to, terminal, pending.get(switchover.to)?.settings.includes("archive_mode"));
     await warnOfUnloggedData(agent, terminal);
   }
+  warnOfRestarts(view, order, terminal);
   const changes = plan.steps.filter(({ action }) => action === "restart" || action === "switchover");
   if (!(await isAgreed(terminal, changes.map(({ text }) => text).join("; "), options))) return true;
   if (options.node === null) await runOperation(agent, plan, terminal);
   else await restartOne(agent, requestFor(options.node), terminal).catch(rethrowForCli);
   return true;
+}
+
+function warnOfRestarts(view: NodeView, { restarts, switchover }: RestartOrder, terminal: Terminal): void {
+  const last = switchover === null ? [] : [{ successor: switchover.to }];
+  warnOfCommits(view, terminal, ...restarts.map((name) => ({ stopped: [name] })), ...last);
 }
 
 /** This is not an operation: it is a single request, and must work while other nodes or the majority are down. */
@@ -74,9 +81,11 @@ async function scheduleRestart(
 ): Promise<void> {
   const { at, pendingOnly, inPlace = false, deadlineMs } = options;
   // The node evaluates --pending when the restart is due.
-  const [node] = planRestart(view, { ...options, pendingOnly: false }).restarts;
+  const order = planRestart(view, { ...options, pendingOnly: false });
+  const [node] = order.restarts;
   const request = { node, at, pendingOnly, inPlace, timeoutMs: deadlineMs };
   await agent.call("previewRestart", request);
+  warnOfRestarts(view, order, terminal);
   if (!(await isAgreed(terminal, `restart ${node} at ${at}`, options))) return;
   terminal.print(String(await agent.call("scheduleRestart", request)));
 }

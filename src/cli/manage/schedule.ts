@@ -1,7 +1,7 @@
 /** `switchover --scheduled`, and `flush`, which cancels scheduled operations. */
 
 import { type AgentClient, memberNamed, readInformedView } from "../client/agent-client.js";
-import { dryRun } from "../client/preflight.js";
+import { dryRun, warnOfCommits } from "../client/preflight.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { checkRequest } from "./failover.js";
@@ -18,6 +18,7 @@ export async function runSchedule(agent: AgentClient, options: ScheduleOptions, 
   const view = await readInformedView(agent);
   checkRequest(view, { kind: "switchover", candidate: options.candidate });
   if (options.dryRun) await dryRun(agent, "schedule", { target: options.candidate, at });
+  warnOfCommits(view, terminal, { successor: options.candidate });
   await warnOfUnloggedData(agent, terminal);
   const what = `switch over from ${view.primary} to ${options.candidate ?? "the most advanced standby"} at ${at}`;
   if (!(await isAgreed(terminal, what, options))) return;

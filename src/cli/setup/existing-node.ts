@@ -15,6 +15,7 @@ import { readTextSync } from "../../storage/limited-read.js";
 import { sha256, type TokenContents } from "../../transport/join-token.js";
 import { coversHost } from "../../transport/pki.js";
 import { findAgent, findLastError, readView, type TargetOptions } from "../client/agent-client.js";
+import { warnOfCommits } from "../client/preflight.js";
 import { CliError, describeError } from "../errors.js";
 import { parsePeers } from "../node/peers.js";
 import { confirm, isAgreed, type Terminal } from "../output/terminal.js";
@@ -67,6 +68,7 @@ export async function updateNode(run: Run): Promise<{ plan: Plan; changed: boole
   if (isRemoved) terminal.print(describeReadmission(node));
   else terminal.print(`This machine is already set up as node "${plan.nodeId}".`);
   if (isMoving) terminal.print(describeMove(plan, view));
+  if (isMoving && !isRemoved && view !== null) warnOfCommits(view, terminal, { stopped: [plan.nodeId] });
   const enrolls = token !== null && (isRemoved || (await needsNewCredentials(plan, token)));
   const changed = restarts || enrolls || view === null;
   if (flags.dryRun === true) return { plan, changed: changed || (await takeCertificate(run)) };

@@ -3,9 +3,7 @@
 import type { ControlState } from "../state/control-state.js";
 import type { Member } from "../state/member.js";
 import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseUnknown } from "../state/outcome.js";
-import { currentHolder, majorityOf, memberById } from "../state/queries.js";
-import type { MemberView, NodeView } from "../view/node-view.js";
-import { hasVote, whyNotPromoted } from "../view/progress.js";
+import { currentHolder, memberById } from "../state/queries.js";
 
 export function maintenance(state: ControlState, command: CommandOf<"maintenance">, place: Place): Applied {
   const { id, on } = command;
@@ -35,43 +33,4 @@ export function maintenance(state: ControlState, command: CommandOf<"maintenance
 export function withMaintenanceOf(known: Member | undefined, member: Member): Member {
   const { maintenance: _, ...rest } = member;
   return known?.maintenance === undefined ? rest : { ...rest, maintenance: known.maintenance };
-}
-
-/** Describes the risks of putting node `name` in maintenance and stopping it. */
-export function maintenanceRisks(view: NodeView, name: string): string[] {
-  const primary = view.primary ?? "the primary";
-  const successors = view.members.filter(
-    (member) => member.name !== name && member.state === "streaming" && whyNotPromoted(member) === null,
-  );
-  const risks = votingRisks(view, name, primary);
-  if (successors.length === 0) risks.push(`No node can take over from ${primary}.`);
-  if (view.synchronous === "quorum" && successors.every(({ tags }) => tags.nosync)) {
-    risks.push(
-      `No synchronous standby remains, so commits will be acknowledged by ${primary} alone and are lost with it.`,
-    );
-  }
-  return risks;
-}
-
-function votingRisks(view: NodeView, name: string, primary: string): string[] {
-  const voters = view.members.filter(hasVote);
-  if (!voters.some((member) => member.name === name)) return [];
-  const isUp = (member: MemberView) => member.name !== name && !["unreachable", "stopped"].includes(member.state);
-  const keepsVotes = view.synchronous === "quorum";
-  const left = voters.filter(
-    (member) => keepsVotes || isUp(member) || (member.name !== name && member.maintenance === undefined),
-  );
-  const spare = left.filter(isUp).length - majorityOf(left.length);
-  if (spare < 0) {
-    const cause = keepsVotes ? ", because a node keeps its vote in quorum mode" : "";
-    return [`Stopping ${name} leaves no majority and stops writes${cause}.`];
-  }
-  if (left.length === 1) {
-    return [
-      `When ${name} stops, ${primary} becomes the only voter. If ${primary} is then lost, so are its new commits, and recovery requires force-quorum.`,
-    ];
-  }
-  if (spare > 0) return [];
-  const vote = `${name} gives up its vote when it stops, and regains it only while the other voters have a majority.`;
-  return [`While ${name} is down, the loss of one more node stops writes.`, ...(keepsVotes ? [] : [vote])];
 }

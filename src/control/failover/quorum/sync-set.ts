@@ -25,8 +25,8 @@ export function quorumPolicy(state: ControlState): QuorumPolicy | undefined {
 /** Returns the strongest set that the available standbys allow, or null if the policy forbids it. */
 export function strongestSet(
   policy: QuorumPolicy,
-  primary: Member,
-  available: readonly Member[],
+  primary: Pick<Member, "id" | "tags">,
+  available: ReadonlyArray<Pick<Member, "id" | "tags">>,
   voters: readonly NodeId[],
 ): SyncSet | null {
   const automatic = policy.second_site === undefined ? acksFor(voters, ids([primary, ...available])) : 1;
@@ -105,6 +105,6 @@ export function ruleThatNeeds(state: ControlState, id: NodeId): string | null {
   return policy.second_site === "required" ? "quorum.second_site" : "quorum.strict";
 }
 
-function ids(members: readonly Member[]): NodeId[] {
+function ids(members: ReadonlyArray<Pick<Member, "id">>): NodeId[] {
   return members.map(({ id }) => id).sort((a, b) => a - b);
 }

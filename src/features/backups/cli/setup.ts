@@ -1,7 +1,9 @@
 /** `backup setup` and `backup disable`. Both can be repeated after an interruption. */
+
 import { randomUUID } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { type AgentClient, readInformedView } from "../../../cli/client/agent-client.js";
+import { warnOfCommits } from "../../../cli/client/preflight.js";
 import { CliError, exitCodes } from "../../../cli/errors.js";
 import { runRestart } from "../../../cli/manage/restart.js";
 import { agentOf, type ChangeFlags, changeOf } from "../../../cli/options/options.js";
@@ -73,17 +75,23 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
     !isDeepStrictEqual(await agent.call("getRepository"), settings) ||
     (flags.restart && (await needsRestart(agent, nodes)));
 
+  const restarts =
+    "archive_mode" in parameters &&
+    flags.restart &&
+    [...found.values()].some((settings) => settings.archive_mode.state !== "own");
+  // The restart gives these warnings too, but only after the question.
+  if (restarts && (flags.yes !== true || flags.dryRun === true)) {
+    const [primary = "", ...standbys] = nodes;
+    const last = standbys.length === 0 ? { stopped: [primary] } : { successor: null };
+    warnOfCommits(view, terminal, ...standbys.map((name) => ({ stopped: [name] })), last);
+  }
   const changes = [
     `keep backups and WAL in ${settings.location}`,
     ...(isInUse || view.backups === undefined ? [] : [fateOfPresentRepository(view.backups, settings)]),
     ...(isInUse ? [] : fateOfBackups(survey, document.backup?.keep)),
     ...absent.map((node) => `give ${node} the settings when it returns, without trying them there`),
     ...(replaced.length > 0 ? [`stop the present archiving on ${replaced.join(", ")}`] : []),
-    ...("archive_mode" in parameters &&
-    flags.restart &&
-    [...found.values()].some((settings) => settings.archive_mode.state !== "own")
-      ? ["restart every server in turn for archive_mode, which includes a switchover"]
-      : []),
+    ...(restarts ? ["restart every server in turn for archive_mode, which includes a switchover"] : []),
   ];
   if (!(await isAgreed(terminal, changes.join("; "), changeOf(flags)))) return changed;
   await proveShared(agent, settings, nodes);

@@ -3,6 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type AgentClient, readInformedView } from "../../../cli/client/agent-client.js";
+import { warnOfCommits } from "../../../cli/client/preflight.js";
 import { retry } from "../../../cli/client/retry.js";
 import { CliError, exitCodes } from "../../../cli/errors.js";
 import { runOperation } from "../../../cli/operations/run.js";
@@ -67,6 +68,8 @@ export async function runClusterRestore(
   const plan = planClusterRestore({ node, primary, source, keepsAllCommits, ...room, timeoutMs: options.timeoutMs });
   const steps = plan.steps.map(({ text }, at) => `  ${at + 1}. ${text}`);
   for (const line of [...steps, ...consequences(view, plan, target, unarchived)]) terminal.print(printable(line));
+  const rebuilt = view.members.flatMap(({ name, role }) => (name === node || role === "witness" ? [] : name));
+  warnOfCommits(view, terminal, { successor: node, rebuilt });
   if (!(await isAgreed(terminal, `restore the whole cluster to ${describeTarget(target)}`, options))) return;
   await runOperation(agent, plan, terminal);
 }

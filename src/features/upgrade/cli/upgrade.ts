@@ -1,6 +1,7 @@
 /** `upgrade`: checks the cluster, and starts a major upgrade. */
 
 import { type AgentClient, readInformedView, readView } from "../../../cli/client/agent-client.js";
+import { warnOfCommits } from "../../../cli/client/preflight.js";
 import { CliError } from "../../../cli/errors.js";
 import { runOperation } from "../../../cli/operations/run.js";
 import { printable } from "../../../cli/output/formats.js";
@@ -56,6 +57,7 @@ export async function runUpgrade(agent: AgentClient, options: UpgradeOptions, te
     ...(options.drain && { drain: options.drain }),
   });
   const what = `upgrade from PostgreSQL ${from} to ${to}, or return to ${from} after a pause of ${inSeconds(pauseLimitMs)}`;
+  warnOfCommits(view, terminal, { rebuilt: report.recloned.map(({ node }) => node) });
   if (!(await isAgreed(terminal, what, options, plan.steps.map(({ text }) => `\n  ${text}`).join("")))) return;
   await runOperation(agent, plan, terminal).catch(async (error: unknown) => {
     const newest = (await readView(agent).catch(() => view)).operations?.at(-1);

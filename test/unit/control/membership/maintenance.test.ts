@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
+import { maintenanceRisks } from "../../../../src/control/diagnosis/commit-risks.js";
 import type { LeaderInput } from "../../../../src/control/failover/decisions.js";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
 import { postponesQuorumMode, surrenderVote } from "../../../../src/control/failover/surrendered-vote.js";
-import { maintenanceRisks } from "../../../../src/control/membership/maintenance.js";
 import type { CommandBody } from "../../../../src/control/state/entries.js";
 import type { MemberView, NodeView } from "../../../../src/control/view/node-view.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";

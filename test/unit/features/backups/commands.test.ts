@@ -15,6 +15,7 @@ import {
   probeRepository,
 } from "../../../../src/features/backups/agent/commands.js";
 import { SteppedClock } from "../../agent/stepped-clock.js";
+import { fakeTerminal } from "../../cli/fake-agent.js";
 
 test("only a cluster with a secret or certificates runs pgBackRest with a caller's options", async () => {
   let probes = 0;
@@ -70,4 +71,16 @@ function warningsFor(candidate: string | null): string[] {
 test("a change of primary warns of each possible successor that could not archive", () => {
   const ofB = `warning: if b becomes the primary, WAL archiving and backups may stop: ${noKey.problem}. Install the key.`;
   assert.deepEqual(["b", null, "c"].map(warningsFor), [[ofB], [ofB], []]);
+});
+
+test("a restart that turns archiving on does not warn that the successor lacks it", () => {
+  const notYet = warning("backup", "archive_command", "the server does not archive", "Restart it.");
+  const notesFor = (findings: readonly unknown[], willArchive: boolean) => {
+    const terminal = fakeTerminal();
+    warnOfArchiving({ members: [{ name: "b", findings }] } as unknown as NodeView, "b", terminal, willArchive);
+    return terminal.lines.join();
+  };
+  assert.match(notesFor([notYet], false), /does not archive/);
+  assert.equal(notesFor([notYet], true), "");
+  assert.match(notesFor([notYet, noKey], true), /no key/);
 });
