@@ -68,7 +68,7 @@ const pureImports = new Set([
   ...["ConninfoError", "describeConninfo", "isCertifiableHost", "isCertifiableName"],
   ...["LoginError", "expandHosts", "serverName", "upstreamFile", "upstreamDsn", "upstreamProblem"],
   ...["describeFiles", "isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],
-  ...["adoptionFile", "holdFile", "restartNoteFile", "restartRequestSchema", "scheduledRestartSchema"],
+  ...["adoptionFile", "holdFile", "restartNoteFile"],
   ...["damagedSourceFile", "damageAcceptedFile", "checkFeatureGossip"],
 ]);
 const ambientIo =

@@ -17,7 +17,7 @@ export function describeError(error: unknown): string {
   return error.message || error.name;
 }
 
-/** The part of a valibot issue that locates it. Declared here because this folder imports no packages. */
+/** The part of a valibot issue that locates it. */
 interface SchemaIssue {
   readonly path?: ReadonlyArray<{ readonly key: unknown }> | undefined;
 }

@@ -1,5 +1,6 @@
 /** What an optional feature adds to the replicated state. Every member applies it, whether or not the feature is in use. */
 
+import type { ObjectEntries } from "valibot";
 import type { Millis } from "../raft/types.js";
 import { describeError } from "./errors.js";
 import type { HeardGossip } from "./peers/heard.js";
@@ -8,13 +9,13 @@ import type { ControlState } from "./state/control-state.js";
 import type { Command, CoreEntry } from "./state/entries.js";
 import type { Definition } from "./state/operations/definition.js";
 import type { Applied, CommandOf, Place } from "./state/outcome.js";
-import type { Check, Shape } from "./values/check.js";
 import { type Finding, type PlacedFinding, warning } from "./values/findings.js";
+import type { Schema } from "./values/schema.js";
 import { Seam } from "./values/seam.js";
 import type { NodeView } from "./view/node-view.js";
 
 interface EntryRules<C> {
-  readonly fields: Omit<Shape<C>, "type" | "atMs" | "by">;
+  readonly fields: ObjectEntries;
   apply(state: ControlState, command: C, place: Place): Applied;
 }
 
@@ -24,7 +25,7 @@ export interface StateFeature {
   readonly field?: {
     readonly name: keyof ControlState;
     readonly after: keyof ControlState;
-    readonly check: Check<unknown>;
+    readonly schema: Schema<unknown>;
     /** The fields of the core that its entries may change, besides the history. No failover may depend on them. */
     readonly alsoChanges?: readonly "joinTokens"[];
   };

@@ -6,9 +6,3 @@
 import type { Lsn } from "./values/lsn.js";
 
 export type { Lsn };
-
-/** What a cluster's failovers leave unchanged. Releases before 0.5.0 report no generation. */
-export interface UpstreamIdentity {
-  readonly clusterId: string;
-  readonly generation?: number;
-}

@@ -25,7 +25,7 @@ export class RolledBackError extends RaftInvariantError {
 export class MalformedMessageError extends Error {
   readonly code = "RAFT_MALFORMED_MESSAGE";
   override readonly name = "MalformedMessageError";
-  /** Path of the offending field, such as `entries[2].term`; empty for the message as a whole. */
+  /** Path of the offending field, such as `entries.2.term`; empty for the message as a whole. */
   readonly field: string;
 
   constructor(field: string, problem: string) {

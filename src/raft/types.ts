@@ -7,6 +7,9 @@
  * Names follow Ongaro's dissertation (2014) and the field's common usage.
  */
 
+import type { InferOutput } from "valibot";
+import type * as shapes from "./shapes.js";
+
 /** A safe integer >= 1, allotted by the replicated log to one (name, disk incarnation) and never reused. */
 export type NodeId = number;
 export type Term = number;
@@ -14,17 +17,11 @@ export type LogIndex = number;
 /** Milliseconds of the caller's monotonic clock; the node asserts that it never regresses. */
 export type Millis = number;
 
-/** Voters of the incoming (or only) configuration, of the outgoing one while joint, and learners. Sorted ascending. */
-export interface Configuration {
-  readonly voters: readonly NodeId[];
-  /** Not empty only while the configuration is joint (dissertation 4.3). */
-  readonly votersOutgoing: readonly NodeId[];
-  readonly learners: readonly NodeId[];
-  /** Voters of the outgoing configuration that become learners when the joint configuration is left. */
-  readonly learnersNext: readonly NodeId[];
-  /** The leader leaves the joint configuration by itself once it is committed. */
-  readonly autoLeave: boolean;
-}
+export type Configuration = InferOutput<typeof shapes.configuration>;
+export type Entry = InferOutput<typeof shapes.entry>;
+export type Snapshot = InferOutput<typeof shapes.snapshot>;
+export type Holding = Readonly<InferOutput<typeof shapes.holding>>;
+export type Message = Readonly<InferOutput<(typeof shapes.messages)[keyof typeof shapes.messages]>>;
 
 export type ConfOp = { readonly type: "addVoter" | "addLearner" | "remove"; readonly id: NodeId };
 
@@ -37,25 +34,10 @@ export interface ConfChange {
   readonly ops: readonly ConfOp[];
 }
 
-export type Entry =
-  | { readonly term: Term; readonly index: LogIndex; readonly type: "noop" }
-  | { readonly term: Term; readonly index: LogIndex; readonly type: "data"; readonly data: Uint8Array }
-  /** Carries the resulting configuration, used as soon as it is appended (append-time configurations). */
-  | { readonly term: Term; readonly index: LogIndex; readonly type: "config"; readonly config: Configuration };
-
 export interface HardState {
   readonly term: Term;
   readonly vote: NodeId | 0;
   readonly commit: LogIndex;
-}
-
-export interface Snapshot {
-  readonly index: LogIndex;
-  readonly term: Term;
-  /** The configuration as of `index`, not the latest one. */
-  readonly config: Configuration;
-  /** The application's state at `index`. */
-  readonly data: Uint8Array;
 }
 
 /**
@@ -68,87 +50,11 @@ export interface PersistentState {
   readonly entries: readonly Entry[];
 }
 
-interface MessageBase {
-  readonly from: NodeId;
-  readonly to: NodeId;
-  readonly term: Term;
-}
-
-/** What the sender remembers of the receiver's disk (R51); absent when it remembers nothing. */
-interface Remembers {
-  /** A term that the receiver is known to have stored durably. */
-  readonly reachedTerm?: Term;
-  /**
-   * An index up to which the receiver is known to have stored committed entries, or entries from the sender as leader.
-   */
-  readonly heldIndex?: LogIndex;
-}
-
-/** Set in a response to a node that is absent from the configuration committed at this index (R38). */
-interface TellsRemoval {
-  readonly removedAt?: LogIndex;
-}
-
-/** Records that a follower holds the committed entries up to `index`. */
-export interface Holding {
-  readonly id: NodeId;
-  readonly index: LogIndex;
-}
-
 /** Unique per leader term: (term, sequence), made by the leader (dissertation 6.4). */
 export interface ReadToken {
   readonly term: Term;
   readonly sequence: number;
 }
-
-export type Message =
-  | (MessageBase &
-      Remembers & {
-        readonly type: "RequestVote";
-        readonly lastIndex: LogIndex;
-        readonly lastTerm: Term;
-        /** The receiver of a TimeoutNow campaigns with this flag; voters then ignore leader stickiness. */
-        readonly transfer: boolean;
-      })
-  | (MessageBase &
-      Remembers &
-      TellsRemoval & {
-        readonly type: "RequestVoteResponse";
-        readonly granted: boolean;
-        /** Milliseconds since this voter last acknowledged any leader message; feeds the lease hold of a new leader. */
-        readonly elapsedMs: Millis;
-      })
-  | (MessageBase & Remembers & { readonly type: "PreVote"; readonly lastIndex: LogIndex; readonly lastTerm: Term })
-  | (MessageBase & Remembers & TellsRemoval & { readonly type: "PreVoteResponse"; readonly granted: boolean })
-  | (MessageBase & {
-      readonly type: "AppendEntries";
-      readonly prevIndex: LogIndex;
-      readonly prevTerm: Term;
-      readonly entries: readonly Entry[];
-      readonly commit: LogIndex;
-    })
-  | (MessageBase & { readonly type: "AppendEntriesResponse"; readonly success: true; readonly matchIndex: LogIndex })
-  | (MessageBase & {
-      readonly type: "AppendEntriesResponse";
-      readonly success: false;
-      readonly rejectedIndex: LogIndex;
-      readonly hintIndex: LogIndex;
-      readonly hintTerm: Term;
-    })
-  | (MessageBase &
-      Remembers & {
-        readonly type: "Heartbeat";
-        readonly commit: LogIndex;
-        readonly round: number;
-        /** How much each member holds, so that this knowledge outlives the leader (R51). */
-        readonly holdings?: readonly Holding[];
-      })
-  | (MessageBase & { readonly type: "HeartbeatResponse"; readonly round: number })
-  | (MessageBase & { readonly type: "InstallSnapshot"; readonly snapshot: Snapshot })
-  | (MessageBase & { readonly type: "InstallSnapshotResponse"; readonly matchIndex: LogIndex })
-  | (MessageBase & { readonly type: "TimeoutNow"; readonly lastIndex: LogIndex; readonly lastTerm: Term })
-  | (MessageBase & { readonly type: "ReadIndex"; readonly requestId: number })
-  | (MessageBase & { readonly type: "ReadIndexResponse"; readonly requestId: number; readonly index: LogIndex });
 
 export interface ReadState {
   readonly token: ReadToken;

@@ -1,52 +1,12 @@
 /** The interface of the peer transport, which sends length-prefixed JSON frames over one TCP port per node. */
 
-import type { Gossip } from "../control/peers/gossip.js";
-import type { Command, Outcome } from "../control/state/entries.js";
-import type { Member } from "../control/state/member.js";
-import type { Report } from "../control/state/promotion.js";
-import type { Lsn } from "../control/values/lsn.js";
-import type { Token } from "../control/values/token.js";
 import type { Message, NodeId } from "../raft/types.js";
 import type { PeerCredentials } from "./credentials.js";
+import type { AppMessage, RpcRequest, RpcResponse, StreamRequest } from "./schemas.js";
 
-/** Non-Raft messages between members. They share the Raft connections. */
-export type AppMessage =
-  | { readonly kind: "gossip"; readonly gossip: Gossip }
-  /** Sent by the lease holder to the leader. `stampNs` is opaque to the leader and is echoed in the response. */
-  | { readonly kind: "renew"; readonly token: Token; readonly stampNs: string }
-  | { readonly kind: "renewed"; readonly token: Token; readonly stampNs: string }
-  | { readonly kind: "renewRefused"; readonly token: Token; readonly why: string }
-  | { readonly kind: "report"; readonly token: Token; readonly report: Report }
-  /** Sent only to a member that gossips a `walOffer`. */
-  | { readonly kind: "walRequest"; readonly token: Token; readonly fromLsn: Lsn }
-  /** The answer: an encoded piece of WAL, or null if that WAL is not on offer. */
-  | { readonly kind: "wal"; readonly token: Token; readonly fromLsn: Lsn; readonly data: string | null }
-  /** Asks a member that cannot be dialed to open the connection for a stream. Sent only if its offer has `canStream`. */
-  | { readonly kind: "dialStream" }
-  /** A command forwarded to the leader, which proposes it. */
-  | { readonly kind: "propose"; readonly requestId: number; readonly command: Command; readonly term: number }
-  | { readonly kind: "proposed"; readonly requestId: number; readonly outcome: Outcome }
-  /** A command for a member that cannot be dialed. */
-  | { readonly kind: "request"; readonly requestId: number; readonly request: RpcRequest }
-  | { readonly kind: "response"; readonly requestId: number; readonly response: RpcResponse };
+export type { AppMessage, RpcRequest, RpcResponse, StreamRequest };
 
 export type AppMessageOf<K extends AppMessage["kind"]> = Extract<AppMessage, { kind: K }>;
-
-/** Requests from joining nodes and the CLI. Each connection carries one request and its response. */
-export type RpcRequest =
-  | { readonly kind: "clusterInfo" }
-  | {
-      readonly kind: "register";
-      readonly member: Omit<Member, "id">;
-      /** This and `serverMajor` are null for a witness. */
-      readonly systemIdentifier: string | null;
-      readonly serverMajor: number | null;
-    }
-  | { readonly kind: "command"; readonly command: string; readonly args: Readonly<Record<string, unknown>> };
-
-export type RpcResponse =
-  | { readonly ok: true; readonly result: unknown }
-  | { readonly ok: false; readonly code: string; readonly message: string; readonly hint?: string };
 
 /** Answers a machine that presents a join token or asks for one. Never rejects. @param session identifies the TLS session */
 export type EnrollmentHandler = (
@@ -71,9 +31,6 @@ export interface RpcCaller {
   /** True if the caller's certificate was issued for this node name, or if TLS is off. */
   readonly certifies: (nodeName: string) => boolean;
 }
-
-/** Asks for all offered WAL from a position on. */
-export type StreamRequest = Omit<AppMessageOf<"walRequest">, "kind">;
 
 export interface IncomingStream {
   /**

@@ -92,11 +92,20 @@ async function writeCluster(release, root, story) {
   return { meta, nodeState, config, hardState: { term, vote: 1, commit: entries.length }, snapshotIndex };
 }
 
-export async function cluster(release, root) {
-  const versions = Object.entries(await release.get("commandVersions"));
-  const optionalFields = versions.flatMap(([kind, fields]) =>
-    Object.keys(fields).flatMap((path) => (path === "command" ? [] : `${kind}.${path}`)),
+/** As in "promote.loss". */
+async function optionalFieldsOf(release) {
+  const isSchema = release.isAtLeast("0.10.0");
+  const kinds = Object.entries(await release.get(isSchema ? "coreEntries" : "commandVersions"));
+  const isOptional = ([path, field]) => (isSchema ? field.type === "optional" : path !== "command");
+  return kinds.flatMap(([kind, fields]) =>
+    Object.entries(fields)
+      .filter(isOptional)
+      .map(([path]) => `${kind}.${path}`),
   );
+}
+
+export async function cluster(release, root) {
+  const optionalFields = await optionalFieldsOf(release);
   return {
     ...(await writeCluster(release, root, primaryCluster(release))),
     kinds: await entryKinds(release),

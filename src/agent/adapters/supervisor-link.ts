@@ -11,12 +11,11 @@ import { mapHooks } from "../../control/config/hooks.js";
 import type { Mode } from "../../control/durability/mode.js";
 import type { LogicalStreams, Successors } from "../../control/server/successors.js";
 import { effectiveTags } from "../../control/state/queries.js";
-import { checkTags, knownTags } from "../../control/state/tags.js";
+import { knownTags, tagsSchema } from "../../control/state/tags.js";
 import type { Token } from "../../control/values/token.js";
 import { formatToken, parseToken } from "../../control/values/token.js";
 import type { SharedStatus } from "../../postgres/access/worker-access.js";
 import type { ReplayEnd } from "../../postgres/server/startup-process.js";
-import { checkedBy } from "../../transport/fields.js";
 import { AgentError } from "../errors.js";
 import type { Link, SharedLease } from "../link.js";
 import { DrainingSocket } from "./draining-socket.js";
@@ -60,7 +59,7 @@ export const configSchema = v.object({
   restartAfterUpdate: v.optional(v.picklist(["auto", "on", "off"]), assumedSettings.restartAfterUpdate),
   crashRecoveryTimeoutMs: v.optional(v.number(), assumedSettings.crashRecoveryTimeoutMs),
   stateDir: v.string(),
-  tags: v.pipe(v.looseObject({}), v.transform(knownTags), checkedBy(checkTags), v.transform(effectiveTags)),
+  tags: v.pipe(v.looseObject({}), v.transform(knownTags), tagsSchema, v.transform(effectiveTags)),
   secretFile: v.string(),
   tlsCertFile: v.string(),
   tlsKeyFile: v.string(),

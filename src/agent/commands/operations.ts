@@ -2,7 +2,8 @@
 
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
-import { checkPlan, type Plan } from "../../control/state/operations/record.js";
+import { type Plan, planSchema } from "../../control/state/operations/record.js";
+import { parse } from "../../control/values/schema.js";
 import type { Network } from "../environment.js";
 import { CommandError } from "../errors.js";
 import { command } from "../requests/command.js";
@@ -37,7 +38,7 @@ export const startOperation = command({
 
 function parsePlan(input: unknown): Plan {
   try {
-    return checkPlan(input, "plan");
+    return parse(planSchema, input, "plan");
   } catch (error) {
     const hint = "Check that the command and the agent have the same version.";
     throw new CommandError("bad-request", `invalid argument: ${describeError(error)}`, hint, "22023");

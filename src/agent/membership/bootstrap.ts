@@ -11,11 +11,12 @@
 
 import * as v from "valibot";
 import type { AgentConfig } from "../../control/config/agent-config.js";
-import { checkUpstream } from "../../control/consensus/codec.js";
 import { bracketed } from "../../control/diagnosis/view.js";
 import { describeError } from "../../control/errors.js";
 import type { Member } from "../../control/state/member.js";
 import type { Upstream } from "../../control/state/standby.js";
+import { upstreamSchema } from "../../control/state/standby.js";
+import { parse } from "../../control/values/schema.js";
 import type { Token } from "../../control/values/token.js";
 import { formatToken } from "../../control/values/token.js";
 import { parseConninfo, secretsIn, withoutSecrets, withParameters } from "../../postgres/client/conninfo.js";
@@ -78,7 +79,7 @@ export async function establishIdentity(options: IdentityOptions): Promise<Ident
 async function readUpstream({ env, config }: IdentityOptions): Promise<Upstream | null> {
   const text = await env.store.readFile(upstreamFile);
   try {
-    return text === null ? null : checkUpstream(JSON.parse(text), "");
+    return text === null ? null : parse(upstreamSchema, JSON.parse(text));
   } catch {
     // The parser's message could quote the restore command.
     const hint = "Move the data directory aside and run pg_replica init again.";

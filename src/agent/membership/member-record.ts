@@ -8,7 +8,8 @@ import { isDelayedStandby } from "../../control/membership/delay.js";
 import type { CommandBody } from "../../control/state/entries.js";
 import type { Member } from "../../control/state/member.js";
 import { currentHolder } from "../../control/state/queries.js";
-import { checkTags, type Tags } from "../../control/state/tags.js";
+import { type Tags, tagsSchema } from "../../control/state/tags.js";
+import { parse } from "../../control/values/schema.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import type { Transport } from "../../transport/types.js";
 import type { ChangedSettings } from "../config/changed-settings.js";
@@ -75,7 +76,7 @@ export class MemberKeeper {
       ...(!wanted.tags.nofailover && this.#delayTags(known)),
       ...(this.#options.volumes?.needsTags && { nofailover: true, noloadbalance: true }),
     };
-    const member = { ...wanted, id: meta.raftId, tags: checkTags(tags, "") };
+    const member = { ...wanted, id: meta.raftId, tags: parse(tagsSchema, tags) };
     if (JSON.stringify(sorted(member)) !== JSON.stringify(sorted(own))) this.#submit({ type: "updateMember", member });
   }
 

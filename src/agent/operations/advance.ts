@@ -2,7 +2,8 @@
 
 import { describeError } from "../../control/errors.js";
 import { currentStep, isRollingBack, operationName } from "../../control/operations/progress.js";
-import type { Operation, StepCommand } from "../../control/state/operations/record.js";
+import type { StepCommand } from "../../control/state/entries.js";
+import type { Operation } from "../../control/state/operations/record.js";
 import { stepContextFor } from "../feature-powers.js";
 import { agentFeatures } from "../features.js";
 import { failureOf, type Kind, Obsolete, OperationError, type StepContext, type StepRules } from "../steps/step.js";

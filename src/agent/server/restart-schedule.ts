@@ -3,7 +3,7 @@ import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
 import { latestStartMs } from "../../control/failover/schedule.js";
 import type { RestartRequest, ScheduledRestart } from "../../control/state/planned.js";
-import { scheduledRestartSchema } from "../../transport/restart-schemas.js";
+import { scheduledRestartSchema } from "../../control/state/planned.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
 import { CommandError } from "../errors.js";

@@ -3,14 +3,15 @@
 import type { CoreDocument } from "../state/config.js";
 import {
   type ConfigDocument,
-  checkDocument,
   documentBytes,
+  documentSchema,
   featureSections,
   maxDocumentBytes,
   type ServerConfig,
   type SlotConfig,
 } from "../state/config.js";
 import type { QuorumPolicy, SitePolicy } from "../state/policy.js";
+import { parse } from "../values/schema.js";
 import { parseBoolean, whyRefused } from "./parameters.js";
 import { hidden } from "./secrets.js";
 
@@ -74,7 +75,7 @@ export function parseDocument(input: unknown): ConfigDocument {
   const added = featureSections.merge(({ name, parse }) => ({ [name]: parse }));
   const document = fields<CoreDocument>(input, [], { ...sections, ...added }) ?? {};
   if (documentBytes(document) > maxDocumentBytes) throw tooLarge();
-  return checkDocument(document, "");
+  return parse(documentSchema, document);
 }
 
 export function tooLarge(): ConfigError {

@@ -12,6 +12,7 @@ import { featureEntry, featureWithEntry, type StateFeature, stateFeatures } from
 import type { ControlState } from "../state/control-state.js";
 import type { Command } from "../state/entries.js";
 import { type Applied, type Place, refuse } from "../state/outcome.js";
+import { parse } from "../values/schema.js";
 
 /** Enforces invariant same-state-everywhere. */
 export function applyFeatureEntry(state: ControlState, command: Command, place: Place): Applied {
@@ -70,5 +71,5 @@ function requireOwnChanges({ field }: StateFeature, before: ControlState, after:
   const names = Object.keys({ ...before, ...after }) as Array<keyof ControlState>;
   const foreign = names.find((name) => before[name] !== after[name] && !allowed.includes(name));
   if (foreign !== undefined) throw new Error(`a feature may not change the field "${foreign}"`);
-  if (field !== undefined && after[field.name] !== undefined) field.check(after[field.name], field.name);
+  if (field !== undefined && after[field.name] !== undefined) parse(field.schema, after[field.name], field.name);
 }

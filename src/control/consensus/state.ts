@@ -57,7 +57,8 @@ import {
 } from "../state/outcome.js";
 import type { Promotion } from "../state/promotion.js";
 import { currentHolder, isElectable, memberById, nodeName, promotionsKept, showToken } from "../state/queries.js";
-import { checkTags } from "../state/tags.js";
+import { tagsSchema } from "../state/tags.js";
+import { parse } from "../values/schema.js";
 import { formatToken, tokensEqual } from "../values/token.js";
 import { applyFeatureEntry, withFeatureEffects } from "./feature-entries.js";
 import { raiseProtocol } from "./protocol.js";
@@ -278,7 +279,7 @@ function sameMember(a: Member, b: Member): boolean {
     a.address === b.address &&
     a.dsn === b.dsn &&
     a.httpAddress === b.httpAddress &&
-    JSON.stringify(checkTags(a.tags, "")) === JSON.stringify(checkTags(b.tags, ""))
+    JSON.stringify(parse(tagsSchema, a.tags)) === JSON.stringify(parse(tagsSchema, b.tags))
   );
 }
 

@@ -1,8 +1,10 @@
 /** How the entries of an operation change the replicated state. */
+
 import type { Millis } from "../../raft/types.js";
 import type { ControlState } from "../state/control-state.js";
+import type { StepCommand } from "../state/entries.js";
 import { definitionOf } from "../state/operations/kinds.js";
-import type { Operation, StepCommand } from "../state/operations/record.js";
+import type { Operation } from "../state/operations/record.js";
 import { type Applied, accept, type CommandOf, note, type Place, refuse } from "../state/outcome.js";
 import { exclusionOf, staleStep } from "./conflict.js";
 import {

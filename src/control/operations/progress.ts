@@ -1,7 +1,9 @@
 /** How a record changes as its operation proceeds. The replicated state and a CLI that runs the steps itself share this. */
+
 import type { Millis } from "../../raft/types.js";
+import type { StepCommand } from "../state/entries.js";
 import { definitionOf } from "../state/operations/kinds.js";
-import type { Failure, Operation, Plan, Step, StepCommand, StepId } from "../state/operations/record.js";
+import type { Failure, Operation, Plan, Step, StepId } from "../state/operations/record.js";
 
 /** The replicated state, or a node's view of it. */
 export interface WithOperations {

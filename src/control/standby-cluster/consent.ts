@@ -5,8 +5,7 @@
 
 import type { ControlState } from "../state/control-state.js";
 import { promotionOf } from "../state/queries.js";
-import type { StandbyCluster, UpstreamFailover } from "../state/standby.js";
-import type { UpstreamIdentity } from "../types.js";
+import type { StandbyCluster, UpstreamFailover, UpstreamIdentity } from "../state/standby.js";
 import { lsnDifference } from "../values/lsn.js";
 import { compareTokens, type Token } from "../values/token.js";
 import { comparePoints, isOnHistory, type WalHistory, type WalPoint } from "./history.js";

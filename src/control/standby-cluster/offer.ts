@@ -4,22 +4,25 @@
  * promotion, and a node that missed the promotion still has its marker and position.
  */
 
+import * as v from "valibot";
 import type { ControlState } from "../state/control-state.js";
-import type { HandedOver, StandbyCluster } from "../state/standby.js";
+import { type HandedOver, handedOverSchema, type StandbyCluster } from "../state/standby.js";
+import * as s from "../values/schema.js";
 import type { Token } from "../values/token.js";
 import { compareTokens } from "../values/token.js";
 import { termMargin } from "./apply.js";
 
-/** What a node of another cluster says about that cluster's offer. The optional fields are absent before 0.4.0. */
-export interface OfferReport {
-  readonly clusterId: string;
-  /** The offer. Release 0.3.0 rejects unknown fields in it, so newer ones are reported next to it. */
-  readonly handedOver: Omit<HandedOver, "successorToken"> | null;
+/** What a node of another cluster says about that cluster's offer. */
+export const offerReportSchema = s.openObject({
+  clusterId: s.name,
+  /** The offer, without its `successorToken`. */
+  handedOver: v.nullable(handedOverSchema),
   /** See `HandedOver.successorToken`. */
-  readonly successorToken?: Token;
+  successorToken: s.optional(s.token),
   /** False if the offer may have been taken back, or the cluster already follows a new primary. */
-  readonly isConfirmed?: boolean;
-}
+  isConfirmed: s.optional(v.boolean()),
+});
+export type OfferReport = s.Infer<typeof offerReportSchema>;
 
 export interface Offer extends HandedOver {
   /** The ID of the cluster that made it. */

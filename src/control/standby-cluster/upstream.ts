@@ -1,40 +1,50 @@
 /** The rules that depend on what the upstream's servers report: which one to follow, its slot, and when to promote. */
+import * as v from "valibot";
 import type { Millis } from "../../raft/types.js";
 import type { HeardGossip } from "../peers/heard.js";
 import type { ControlState } from "../state/control-state.js";
 import type { Member } from "../state/member.js";
 import { isElectable } from "../state/queries.js";
-import type { UpstreamFailover } from "../state/standby.js";
+import { type UpstreamFailover, upstreamFailoverSchema } from "../state/standby.js";
 import type { Lsn } from "../values/lsn.js";
-import { compareLsn } from "../values/lsn.js";
+import { compareLsn, formatLsn, parseLsn } from "../values/lsn.js";
 import { byOrder } from "../values/order.js";
+import * as s from "../values/schema.js";
 import type { Token } from "../values/token.js";
 import { tokensEqual } from "../values/token.js";
 import { whyReplaced } from "./consent.js";
 import { comparePoints, isOnHistory, type WalHistory, type WalPoint } from "./history.js";
-import { type OfferReport, offersTo, type Successor } from "./offer.js";
+import { offerReportSchema, offersTo, type Successor } from "./offer.js";
+
+const canonicalLsn = v.pipe(
+  s.lsn,
+  v.transform((lsn) => formatLsn(parseLsn(lsn))),
+);
 
 /** The result of `pg_replica.cluster_role()`. Any role with pg_monitor can read it, so it holds no secret. */
-export interface ClusterRole extends OfferReport {
-  readonly role: "primary" | "standby";
-  /** The cluster's current token. Absent before 0.4.0. */
-  readonly token?: Token;
-  /** This field and the next three are absent before 0.5.0. */
-  readonly generation?: number;
-  readonly failovers?: readonly UpstreamFailover[];
-  readonly hasMajority?: boolean;
+export const clusterRoleSchema = s.openObject({
+  ...offerReportSchema.entries,
+  role: v.picklist(["primary", "standby"]),
+  /** The cluster's current token. */
+  token: s.optional(s.token),
+  generation: s.optional(s.integer(1)),
+  failovers: s.optional(s.list(upstreamFailoverSchema)),
+  hasMajority: s.optional(v.boolean()),
   /** Why a standby cluster could not complete a planned promotion now. */
-  readonly whyNotPromotable?: string;
+  whyNotPromotable: s.optional(s.text),
   /** Null unless a standby leader is running. */
-  readonly standbyLeader: (WalPoint & { readonly name: string; readonly streaming: boolean }) | null;
-}
+  standbyLeader: v.nullable(
+    s.openObject({ name: s.name, timeline: s.integer(1), lsn: canonicalLsn, streaming: v.boolean() }),
+  ),
+});
+export type ClusterRole = s.Infer<typeof clusterRoleSchema>;
 
 /** The short form of `RemoteServer`, which costs fewer round trips. */
 export interface RemoteRole {
   /** host:port */
   readonly name: string;
   readonly inRecovery: boolean;
-  /** Null unless the server runs pg_replica 0.3.0 or later and its agent has answered. */
+  /** Null unless the server runs pg_replica and its agent has answered. */
   readonly cluster: ClusterRole | null;
   /** True if the server runs pg_replica, but its agent did not answer. */
   readonly isAgentSilent?: boolean;

@@ -1,14 +1,13 @@
 /**
  * The cluster configuration as it is stored in the Raft log. Field names follow Patroni's dynamic configuration.
  *
- * To add a section, add it to `CoreDocument` and `coreSections` here and to `sections` in `input.ts`. Once a release
- * exists that does not know the section, also list it in `commandVersions`.
+ * To add a section, add it to `coreDocumentSchema` here and to `sections` in `input.ts`, and make it wait for a new peer protocol.
  */
 
-import type { Millis } from "../../raft/types.js";
-import * as c from "../values/check.js";
+import * as v from "valibot";
+import * as s from "../values/schema.js";
 import { Seam } from "../values/seam.js";
-import { checkQuorumPolicy, checkSitePolicy, type QuorumPolicy, type SitePolicy } from "./policy.js";
+import { quorumPolicySchema, sitePolicySchema } from "./policy.js";
 
 /** Empty sections are absent, so that equivalent documents are equal. */
 export interface ConfigDocument extends CoreDocument {}
@@ -17,52 +16,67 @@ export interface ConfigDocument extends CoreDocument {}
 export interface ConfigSection {
   readonly name: string;
   readonly keys: readonly string[];
-  readonly check: c.Check<unknown>;
+  readonly schema: s.Schema<unknown>;
   /** Reads it as a user wrote it. Returns undefined if it is empty. @throws ConfigError */
   parse(value: unknown, path: ReadonlyArray<string | number>): unknown;
 }
 
 export const featureSections = new Seam<ConfigSection>();
 
-export interface CoreDocument {
-  readonly name?: string;
-  readonly postgresql?: ServerConfig;
-  /** By node name. A node's parameters replace those in `postgresql`, and its rules come first. */
-  readonly nodes?: Readonly<Record<string, ServerConfig>>;
-  /** Permanent replication slots by name. */
-  readonly slots?: Readonly<Record<string, SlotConfig>>;
-  readonly sites?: SitePolicy;
-  readonly quorum?: QuorumPolicy;
-}
-
-export interface ServerConfig {
+const serverConfigSchema = s.object({
   /** Unquoted values by lower-case name. */
-  readonly parameters?: Readonly<Record<string, string>>;
-  readonly pg_hba?: readonly string[];
-  readonly pg_ident?: readonly string[];
-}
+  parameters: s.optional(s.record(s.text)),
+  pg_hba: s.optional(s.list(s.text)),
+  pg_ident: s.optional(s.list(s.text)),
+});
+export type ServerConfig = s.Infer<typeof serverConfigSchema>;
 
-export type SlotConfig =
-  | { readonly type: "physical" }
-  | { readonly type: "logical"; readonly database: string; readonly plugin: string };
+const slotSchema = s.variant("type", [
+  s.object({ type: v.literal("physical") }),
+  s.object({ type: v.literal("logical"), database: s.name, plugin: s.name }),
+]);
+export type SlotConfig = s.Infer<typeof slotSchema>;
 
-export interface ConfigRevision {
+const coreDocumentSchema = s.object({
+  name: s.optional(s.name),
+  postgresql: s.optional(serverConfigSchema),
+  /** By node name. A node's parameters replace those in `postgresql`, and its rules come first. */
+  nodes: s.optional(s.record(serverConfigSchema)),
+  /** Permanent replication slots by name. */
+  slots: s.optional(s.record(slotSchema)),
+  sites: s.optional(sitePolicySchema),
+  quorum: s.optional(quorumPolicySchema),
+});
+export type CoreDocument = s.Infer<typeof coreDocumentSchema>;
+
+/** Checks the shape only, and puts the keys in canonical order. */
+export const documentSchema: s.Schema<ConfigDocument> = v.lazy(
+  featureSections.derive(() => {
+    const added = featureSections.merge<object>(({ name, schema }) => ({ [name]: s.optional(schema) }));
+    return s.object({ ...coreDocumentSchema.entries, ...added });
+  }),
+);
+
+const revisionSchema = s.object({
   /** Counts from 1. Version 0 is the empty document. */
-  readonly version: number;
-  readonly atMs: Millis;
+  version: s.integer(1),
+  atMs: s.millis,
   /** The node on which the change was requested. */
-  readonly by: string;
+  by: s.text,
   /** Names what changed, without any value. */
-  readonly summary: string;
+  summary: s.text,
   /** May contain secrets. */
-  readonly document: ConfigDocument;
-}
+  document: documentSchema,
+});
+export type ConfigRevision = s.Infer<typeof revisionSchema>;
 
 /** The current revision, with earlier ones for `config rollback`. */
-export interface ClusterConfig extends ConfigRevision {
+export const clusterConfigSchema = s.object({
+  ...revisionSchema.entries,
   /** Oldest first. */
-  readonly earlier: readonly ConfigRevision[];
-}
+  earlier: s.list(revisionSchema),
+});
+export type ClusterConfig = s.Infer<typeof clusterConfigSchema>;
 
 /** The limit for a document as JSON. */
 export const maxDocumentBytes = 128 * 1024;
@@ -71,45 +85,8 @@ export function documentBytes(document: unknown): number {
   return new TextEncoder().encode(JSON.stringify(document)).length;
 }
 
-const serverConfig = c.object<ServerConfig>({
-  parameters: c.optional(c.record(c.text)),
-  pg_hba: c.optional(c.list(c.text)),
-  pg_ident: c.optional(c.list(c.text)),
-});
-
-const slot = c.tagged<SlotConfig>("type", {
-  physical: c.object({ type: c.oneOf("physical") }),
-  logical: c.object({ type: c.oneOf("logical"), database: c.name, plugin: c.name }),
-});
-
-const coreSections: c.Shape<CoreDocument> = {
-  name: c.optional(c.name),
-  postgresql: c.optional(serverConfig),
-  nodes: c.optional(c.record(serverConfig)),
-  slots: c.optional(c.record(slot)),
-  sites: c.optional(checkSitePolicy),
-  quorum: c.optional(checkQuorumPolicy),
-};
-
-/** Checks the shape only, and puts the keys in canonical order. */
-export const checkDocument: c.Check<ConfigDocument> = c.lazy(
-  featureSections.derive(() =>
-    c.object<CoreDocument>({
-      ...coreSections,
-      ...featureSections.merge(({ name, check }) => ({ [name]: c.optional(check) })),
-    }),
-  ),
-);
-
-const revision = { version: c.integer(1), atMs: c.millis, by: c.text, summary: c.text, document: checkDocument };
-
-export const checkClusterConfig = c.object<ClusterConfig>({
-  ...revision,
-  earlier: c.list(c.object<ConfigRevision>(revision)),
-});
-
 export function sameDocument(a: ConfigDocument, b: ConfigDocument): boolean {
-  return JSON.stringify(checkDocument(a, "")) === JSON.stringify(checkDocument(b, ""));
+  return JSON.stringify(s.parse(documentSchema, a)) === JSON.stringify(s.parse(documentSchema, b));
 }
 
 /** What a document asks of one node. */

@@ -1,43 +1,45 @@
 /** The replicated state. It is plain data, because snapshots store it as JSON. */
 
-import type { LogIndex, Millis, NodeId } from "../../raft/types.js";
-import type { Lsn } from "../values/lsn.js";
+import * as v from "valibot";
+import * as s from "../values/schema.js";
 import type { Token } from "../values/token.js";
-import type { ClusterConfig } from "./config.js";
-import type { Durability } from "./durability.js";
-import { noDurability } from "./durability.js";
-import type { ClusterStop, Generation } from "./generation.js";
-import type { JoinToken, Member } from "./member.js";
-import type { Operation, StepId } from "./operations/record.js";
-import type { DrainOptions, RestartPermit, Scheduled } from "./planned.js";
-import type { Loss, Phase, Promotion } from "./promotion.js";
-import type { ArchiveRecord, SlotRecord } from "./retention.js";
-import type { Demotion, Origin, StandbyCluster } from "./standby.js";
-
-export interface HistoryEntry {
-  readonly index: LogIndex;
-  /** The proposer's wall-clock time, for display only. */
-  readonly atMs: Millis;
-  readonly kind: string;
-  readonly token: Token | null;
-  readonly node: string | null;
-  /** A sentence for the operator. */
-  readonly text: string;
-  readonly loss?: Loss;
-  readonly fact?: HistoryFact;
-}
+import { clusterConfigSchema } from "./config.js";
+import { durabilitySchema, noDurability } from "./durability.js";
+import { clusterStopSchema, generationSchema } from "./generation.js";
+import { joinTokenSchema, memberSchema } from "./member.js";
+import { operationSchema, stepIdSchema } from "./operations/record.js";
+import { drainSchema, restartPermitSchema, scheduledSchema } from "./planned.js";
+import { lossSchema, phaseSchema, promotionSchema } from "./promotion.js";
+import { archiveRecordSchema, slotRecordSchema } from "./retention.js";
+import { demotionSchema, originSchema, standbyClusterSchema } from "./standby.js";
 
 /** What decisions need to know of an entry, apart from its kind. */
-export type HistoryFact =
+export const factSchema = s.variant("kind", [
   /** Why a switchover was canceled. */
-  | { readonly kind: "drainTimeout" | "canceledByOperator" }
+  s.object({ kind: v.picklist(["drainTimeout", "canceledByOperator"]) }),
   /** A standby cluster was promoted, with all of the upstream's WAL or by force. */
-  | { readonly kind: "plannedSwap" | "upstreamLoss" }
-  | { readonly kind: "canceledRestart"; readonly node: string }
+  s.object({ kind: v.picklist(["plannedSwap", "upstreamLoss"]) }),
+  s.object({ kind: v.literal("canceledRestart"), node: s.name }),
   /** The entry says whether and where the node keeps its diverged WAL. */
-  | { readonly kind: "keptWal"; readonly node: string; readonly fromLsn: Lsn }
+  s.object({ kind: v.literal("keptWal"), node: s.name, fromLsn: s.lsn }),
   /** A restore may be unable to pass some WAL. `problem` is the entry's text without its advice. */
-  | { readonly kind: "archiveGap"; readonly problem: string; readonly damagedAfter?: Lsn };
+  s.object({ kind: v.literal("archiveGap"), problem: s.text, damagedAfter: s.optional(s.lsn) }),
+]);
+export type HistoryFact = s.Infer<typeof factSchema>;
+
+const historyEntrySchema = s.object({
+  index: s.counter,
+  /** The proposer's wall-clock time, for display only. */
+  atMs: s.millis,
+  kind: s.text,
+  token: v.nullable(s.token),
+  node: v.nullable(s.text),
+  /** A sentence for the operator. */
+  text: s.text,
+  loss: s.optional(lossSchema),
+  fact: s.optional(factSchema),
+});
+export type HistoryEntry = s.Infer<typeof historyEntrySchema>;
 
 /** Each feature adds its own field. */
 export interface ControlState extends CoreState {
@@ -53,75 +55,78 @@ export interface Unapplied {
   readonly cause: unknown;
 }
 
-export interface CoreState {
-  readonly format: 1;
+export const coreStateSchema = s.object({
+  format: v.literal(1),
   /** A version of the peer protocol that every member speaks. It is absent or too low in an older cluster, so ask `protocolOf`. */
-  readonly protocol?: number;
-  readonly clusterId: string;
+  protocol: s.optional(s.integer(2)),
+  clusterId: s.text,
   /** This and `serverMajor` are those of the current generation. */
-  readonly systemIdentifier: string;
-  readonly serverMajor: number;
+  systemIdentifier: s.text,
+  serverMajor: s.counter,
   /** Absent until the first restore or upgrade. */
-  readonly generation?: Generation;
-  readonly stop?: ClusterStop;
+  generation: s.optional(generationSchema),
+  stop: s.optional(clusterStopSchema),
   /** D of the lease protocol; the committed value counts, not a node's setting. */
-  readonly leaseMs: Millis;
+  leaseMs: s.counter,
   /** The index of the entry that set `leaseMs`. */
-  readonly leaseSetAt: LogIndex;
+  leaseSetAt: v.optional(s.counter, 0),
   /**
    * The largest D that the holder of `lastGranted` may still be using, since it renews with the longer D until it
    * applies a shorter one. Grants wait for this value. It returns to `leaseMs` at the holder's `settleLease` or at the
    * next grant.
    */
-  readonly leaseCeilingMs: Millis;
-  readonly nextNodeId: NodeId;
-  readonly members: readonly Member[];
-  readonly phase: Phase;
+  leaseCeilingMs: s.counter,
+  nextNodeId: s.nodeId,
+  members: s.list(memberSchema),
+  phase: phaseSchema,
   /** Token of the promotion in progress or in force; null only when empty. */
-  readonly current: Token | null;
-  readonly promotions: readonly Promotion[];
-  readonly lastGranted: { readonly token: Token; readonly holder: NodeId } | null;
+  current: v.nullable(s.token),
+  promotions: s.list(promotionSchema),
+  lastGranted: v.nullable(s.object({ token: s.token, holder: s.nodeId })),
   /** The newest token that its holder has released. A grant need not wait for its lease to expire. */
-  readonly released: { readonly token: Token; readonly shutdownLsn: Lsn | null } | null;
+  released: v.nullable(s.object({ token: s.token, shutdownLsn: v.nullable(s.lsn) })),
   /** A planned switchover in progress: the holder of `from` checkpoints, fences, stops and releases. */
-  readonly handover: {
-    readonly from: Token;
-    readonly target: NodeId | null;
-    readonly atIndex: LogIndex;
-    readonly drain?: DrainOptions;
-    readonly demotion?: Demotion;
-    readonly step?: StepId;
-  } | null;
+  handover: v.nullable(
+    s.object({
+      from: s.token,
+      target: v.nullable(s.nodeId),
+      atIndex: s.counter,
+      drain: s.optional(drainSchema),
+      demotion: s.optional(demotionSchema),
+      step: s.optional(stepIdSchema),
+    }),
+  ),
   /** Present in a standby cluster. The phase is then steady, and `current` names no promotion. */
-  readonly standby?: StandbyCluster;
+  standby: s.optional(standbyClusterSchema),
   /** Present in a former standby cluster. */
-  readonly origin?: Origin;
+  origin: s.optional(originSchema),
   /** Added to the Raft term in new tokens, so that they are newer than the markers of a former upstream. */
-  readonly termOffset?: number;
+  termOffset: s.optional(s.counter),
   /** Only members of 0.9.0 read this. Their default lag limit is a size without it. */
-  readonly limitsLagByTime?: boolean;
-  readonly paused: boolean;
+  limitsLagByTime: s.optional(v.boolean()),
+  paused: v.boolean(),
   /** A scheduled switchover from the promotion `from`. It is dropped when another node becomes writable. */
-  readonly scheduled?: Scheduled;
+  scheduled: s.optional(scheduledSchema),
   /** The newest permit, which is void unless its token is current. Absent until a primary first restarts in place. */
-  readonly restartPermit?: RestartPermit;
-  readonly durability: Durability;
+  restartPermit: s.optional(restartPermitSchema),
+  durability: v.optional(durabilitySchema, noDurability),
   /** Members to remove once they have left the durability set. */
-  readonly leaving: readonly NodeId[];
+  leaving: v.optional(s.list(s.nodeId), []),
   /** IDs of the clusters that this one replaced through force-quorum. Their nodes must stop. */
-  readonly superseded: readonly string[];
-  /** Absent until the first one is created. */
-  readonly joinTokens?: readonly JoinToken[];
+  superseded: v.optional(s.list(s.name), []),
   /** Absent until the cluster configuration is first changed. */
-  readonly config?: ClusterConfig;
+  config: s.optional(clusterConfigSchema),
+  /** Absent until the first one is created. */
+  joinTokens: s.optional(s.list(joinTokenSchema)),
   /** Absent until a primary has a replication slot to carry. */
-  readonly slots?: SlotRecord;
+  slots: s.optional(slotRecordSchema),
   /** Absent unless the primary has archive_mode = on. */
-  readonly archive?: ArchiveRecord;
+  archive: s.optional(archiveRecordSchema),
   /** The newest operations, oldest first. Absent until the first one starts. */
-  readonly operations?: readonly Operation[];
-  readonly history: readonly HistoryEntry[];
-}
+  operations: s.optional(s.list(operationSchema)),
+  history: s.list(historyEntrySchema),
+});
+export type CoreState = s.Infer<typeof coreStateSchema>;
 
 /** The token that the log entry at this place creates. */
 export function tokenAt({ termOffset = 0 }: Pick<ControlState, "termOffset">, { term, index }: Token): Token {

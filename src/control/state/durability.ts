@@ -1,16 +1,19 @@
 /** The record of which nodes must have a commit before it is acknowledged. */
 
+import * as v from "valibot";
 import type { NodeId } from "../../raft/types.js";
-import type { Lsn } from "../values/lsn.js";
-import type { Token } from "../values/token.js";
+import * as s from "../values/schema.js";
+
+export const modeSchema = v.picklist(["async", "quorum"]);
 
 /** A set of data nodes that includes the primary, and the number of standbys that must flush a commit. */
-export interface SyncSet {
+export const syncSetSchema = s.object({
   /** Raft ids in ascending order: a wiped disk is another member. */
-  readonly members: readonly NodeId[];
+  members: s.list(s.nodeId),
   /** k. Zero only for a set of one. */
-  readonly acks: number;
-}
+  acks: s.counter,
+});
+export type SyncSet = s.Infer<typeof syncSetSchema>;
 
 /** A primary's list of synchronous standbys, `ANY acks (members)`. It excludes the primary. */
 export interface SyncList {
@@ -24,20 +27,21 @@ export interface SyncList {
  * `members`. During a change, (members, acks) is the union of the old and new sets with the smaller k, and `target` is
  * the new set.
  */
-export interface Durability {
+export const durabilitySchema = s.object({
   /** What the operator asked for. */
-  readonly mode: "async" | "quorum";
+  mode: modeSchema,
   /** True in asynchronous mode if a user chose it. Otherwise the cluster has that mode only until it can have the default. */
-  readonly isChosen?: boolean;
+  isChosen: s.optional(v.boolean()),
   /** Grows with every change of this record; the steps of a set change are conditional on it. */
-  readonly version: number;
+  version: s.counter,
   /** Empty until a set is committed. Elections follow the rules of asynchronous mode until then. */
-  readonly members: readonly NodeId[];
-  readonly acks: number;
-  readonly target: SyncSet | null;
+  members: s.list(s.nodeId),
+  acks: s.counter,
+  target: v.nullable(syncSetSchema),
   /** The token and position since which the guarantee has held continuously, or null if it is not in force. */
-  readonly inForce: { readonly token: Token; readonly lsn: Lsn } | null;
-}
+  inForce: v.nullable(s.object({ token: s.token, lsn: s.lsn })),
+});
+export type Durability = s.Infer<typeof durabilitySchema>;
 
 export const noDurability: Durability = {
   mode: "async",

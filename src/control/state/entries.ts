@@ -1,19 +1,19 @@
 /** The entries of the Raft log. `consensus/state.ts` applies them. */
 
-import type { LogIndex, Millis, NodeId } from "../../raft/types.js";
-import type { UpstreamIdentity } from "../types.js";
-import type { Lsn } from "../values/lsn.js";
-import type { Token } from "../values/token.js";
-import type { ConfigDocument } from "./config.js";
-import type { HistoryFact } from "./control-state.js";
-import type { Durability, SyncSet } from "./durability.js";
-import type { GenerationCommand } from "./generation.js";
-import type { Member } from "./member.js";
-import type { OperationCommand, StepId } from "./operations/record.js";
-import type { DrainOptions } from "./planned.js";
-import type { FailoverReason, Loss } from "./promotion.js";
-import type { ArchiveRecord, SlotRecord } from "./retention.js";
-import type { Upstream, UpstreamFailover } from "./standby.js";
+import * as v from "valibot";
+import type { Millis } from "../../raft/types.js";
+import * as s from "../values/schema.js";
+import { documentSchema } from "./config.js";
+import { factSchema } from "./control-state.js";
+import { modeSchema, syncSetSchema } from "./durability.js";
+import { stagedDataSchema } from "./generation.js";
+import { memberSchema, newMemberSchema } from "./member.js";
+import { plannedDrainSchema } from "./operations/definition.js";
+import { failureSchema, planSchema, stepIdSchema, stepReportSchema } from "./operations/record.js";
+import { drainSchema } from "./planned.js";
+import { lossSchema, reasonSchema } from "./promotion.js";
+import { archiveRecordSchema, slotRecordSchema } from "./retention.js";
+import { upstreamFailoverSchema, upstreamIdentitySchema, upstreamSchema } from "./standby.js";
 
 /** Commands in the Raft log (JSON in a data entry). Each is a compare-and-set at apply. */
 export type Command = { readonly atMs: Millis; readonly by: string } & CommandBody;
@@ -25,209 +25,212 @@ export interface Entries {
   readonly core: CoreEntry;
 }
 
-export type CoreEntry =
-  | OperationCommand
-  | GenerationCommand
-  | {
-      readonly type: "bootstrap";
-      readonly clusterId: string;
-      readonly systemIdentifier: string;
-      readonly serverMajor: number;
-      readonly leaseMs: Millis;
-      readonly member: Omit<Member, "id">;
-      /** See `ControlState.limitsLagByTime`. */
-      readonly limitsLagByTime?: boolean;
-      /** Founds a standby cluster. */
-      readonly upstream?: Upstream;
-      /** See `ControlState.protocol`. */
-      readonly protocol?: number;
-    }
+/** The entries that a table of fields by type describes. */
+export type EntryOf<Table extends Record<string, v.ObjectEntries>> = {
+  [Type in keyof Table]: { readonly type: Type } & s.Fields<Table[Type]>;
+}[keyof Table];
+
+export type CoreEntry = EntryOf<typeof coreEntries>;
+
+/** The entries by which a runner records its progress. */
+export type StepCommand = Extract<CoreEntry, { type: "beginStep" | "completeStep" | "abortOperation" }>;
+
+export const coreEntries = {
+  bootstrap: {
+    clusterId: s.name,
+    systemIdentifier: s.name,
+    serverMajor: s.integer(1),
+    leaseMs: s.integer(1),
+    member: newMemberSchema,
+    /** See `ControlState.limitsLagByTime`. */
+    limitsLagByTime: s.optional(v.boolean()),
+    /** Founds a standby cluster. */
+    upstream: s.optional(upstreamSchema),
+    /** See `ControlState.protocol`. */
+    protocol: s.optional(s.integer(6)),
+  },
   /** Each of `members` has announced this version of the peer protocol. Refused if another node has joined since. */
-  | { readonly type: "raiseProtocol"; readonly protocol: number; readonly members: readonly NodeId[] }
-  | {
-      readonly type: "addMember";
-      /** Null for a witness, which has no server. */
-      readonly systemIdentifier: string | null;
-      /** The server's major version; null or absent for a witness. */
-      readonly serverMajor?: number | null;
-      readonly member: Omit<Member, "id">;
-    }
-  | { readonly type: "updateMember"; readonly member: Member }
+  raiseProtocol: { protocol: s.integer(6), members: s.list(s.nodeId) },
+  addMember: {
+    /** Null for a witness, which has no server. */
+    systemIdentifier: v.nullable(s.text),
+    /** The server's major version; null or absent for a witness. */
+    serverMajor: s.optional(v.nullable(s.integer(1))),
+    member: newMemberSchema,
+  },
+  updateMember: { member: memberSchema },
   /** With `keepsCredentials`, a rotation becomes due. */
-  | { readonly type: "removeMember"; readonly id: NodeId; readonly keepsCredentials?: boolean }
-  | {
-      readonly type: "createJoinToken";
-      readonly hash: string;
-      readonly expiresMs: Millis;
-      readonly uses: number;
-      readonly seal?: string;
-    }
-  | { readonly type: "claimJoinToken"; readonly hash: string; readonly machine: string; readonly node: string }
-  | { readonly type: "revokeJoinToken"; readonly hash: string }
-  | {
-      readonly type: "begin";
-      readonly from: Token | null;
-      readonly reason: FailoverReason;
-      readonly target: NodeId | null;
-      readonly waitLsn: Lsn | null;
-      readonly allowDataLoss: boolean;
-      readonly text: string;
-    }
-  | {
-      readonly type: "promote";
-      /** Begins a change to this synchronous set, as `beginSetChange` does. */
-      readonly set?: SyncSet;
-      /** See `Promotion.interim`. */
-      readonly interim?: boolean;
-      readonly token: Token;
-      readonly node: NodeId;
-      /** Token of the chosen node's position. */
-      readonly parent: Token | null;
-      readonly lsn: Lsn;
-      /** The node is an adopted database that started outside recovery at `lsn`. */
-      readonly adopted?: boolean;
-      /** The loss from the tenure that this promotion ends; absent if there was no primary. */
-      readonly loss?: Loss;
-      readonly text: string;
-    }
-  | { readonly type: "grant"; readonly token: Token }
+  removeMember: { id: s.nodeId, keepsCredentials: s.optional(v.boolean()) },
+  createJoinToken: { hash: s.name, expiresMs: s.millis, uses: s.integer(1), seal: s.optional(s.name) },
+  claimJoinToken: { hash: s.name, machine: s.name, node: s.name },
+  revokeJoinToken: { hash: s.name },
+  begin: {
+    from: v.nullable(s.token),
+    reason: reasonSchema,
+    target: v.nullable(s.nodeId),
+    waitLsn: v.nullable(s.lsn),
+    allowDataLoss: v.boolean(),
+    text: s.text,
+  },
+  promote: {
+    token: s.token,
+    node: s.nodeId,
+    /** Token of the chosen node's position. */
+    parent: v.nullable(s.token),
+    lsn: s.lsn,
+    /** The node is an adopted database that started outside recovery at `lsn`. */
+    adopted: s.optional(v.boolean()),
+    /** The loss from the tenure that this promotion ends; absent if there was no primary. */
+    loss: s.optional(lossSchema),
+    /** Begins a change to this synchronous set, as `beginSetChange` does. */
+    set: s.optional(syncSetSchema),
+    /** See `Promotion.interim`. */
+    interim: s.optional(v.boolean()),
+    text: s.text,
+  },
+  grant: { token: s.token },
   /**
    * The promoted node has written its marker. Its switch point is known, and others may follow it before it is
    * writable.
    */
-  | { readonly type: "marked"; readonly token: Token; readonly timeline: number; readonly forkLsn: Lsn }
-  | {
-      readonly type: "opened";
-      readonly token: Token;
-      readonly timeline: number;
-      readonly forkLsn: Lsn;
-      readonly sawParent?: boolean;
-    }
-  | { readonly type: "release"; readonly token: Token; readonly shutdownLsn: Lsn | null; readonly text: string }
+  marked: { token: s.token, timeline: s.integer(1), forkLsn: s.lsn },
+  opened: { token: s.token, timeline: s.integer(1), forkLsn: s.lsn, sawParent: s.optional(v.boolean()) },
+  release: { token: s.token, shutdownLsn: v.nullable(s.lsn), text: s.text },
   /**
    * A replaced primary has returned and replayed all its WAL, and reports the part that is not in the cluster's
    * history.
    */
-  | {
-      readonly type: "loss";
-      /** The promotion at which the histories diverge. */
-      readonly token: Token;
-      /** The tenure of `node` that ended there. */
-      readonly lost: Token;
-      readonly node: NodeId;
-      readonly fromLsn: Lsn;
-      readonly endLsn: Lsn;
-      /** The number of committed transactions lost, or null if they could not be counted. */
-      readonly transactions: number | null;
-    }
-  | {
-      /** Starts a switchover. The name is stored in the Raft log, so it cannot change. */
-      readonly type: "handover";
-      readonly from: Token;
-      readonly target: NodeId | null;
-      /** The reason for an automatic switchover; absent if an operator requested it. */
-      readonly why?: string;
-      readonly drain?: DrainOptions;
-      /** The step of an operation that requests it. */
-      readonly step?: StepId;
-    }
-  | {
-      readonly type: "demoteCluster";
-      readonly from: Token;
-      readonly upstream: Upstream;
-      readonly successor: string;
-      readonly successorToken?: Token;
-      readonly drain?: DrainOptions;
-    }
-  | {
-      readonly type: "setUpstream";
-      readonly from: Token;
-      readonly upstream: Upstream;
-      readonly discardsHistory: boolean;
-      /** See `StandbyCluster.began`. */
-      readonly began?: Token;
-      readonly text: string;
-    }
-  | {
-      readonly type: "upstreamTimeline";
-      readonly since: Token;
-      readonly timeline: number;
-      readonly followed?: UpstreamIdentity;
-      /** The leader's token, if this is the history that the operator has accepted. */
-      readonly acceptedUnder?: Token;
-      readonly failover?: UpstreamFailover;
-    }
-  | { readonly type: "standbyLeader"; readonly from: Token; readonly node: NodeId; readonly text: string }
-  | {
-      readonly type: "promoteCluster";
-      readonly from: Token;
-      readonly node: NodeId;
-      /** The upstream's last marker in the node's data. */
-      readonly marker: Token | null;
-      readonly timeline: number;
-      readonly lsn: Lsn;
-      readonly planned: boolean;
-      readonly text: string;
-      readonly fact?: HistoryFact;
-    }
-  | { readonly type: "cancelHandover"; readonly from: Token; readonly text: string; readonly fact?: HistoryFact }
-  | {
-      readonly type: "schedule";
-      readonly from: Token;
-      readonly target: NodeId | null;
-      readonly dueMs: Millis;
-      readonly due: string;
-      readonly drain?: DrainOptions;
-    }
-  | { readonly type: "unschedule" }
-  | { readonly type: "permitRestart"; readonly token: Token; readonly shutdownLsn: Lsn }
-  | { readonly type: "claimRestart"; readonly token: Token; readonly shutdownLsn: Lsn; readonly claim: string }
-  /** From the holder of `token`. A non-empty `text` is added to the history. */
-  | { readonly type: "recordSlots"; readonly token: Token; readonly record: SlotRecord; readonly text: string }
-  | { readonly type: "recordArchive"; readonly token: Token; readonly record: ArchiveRecord | null }
+  loss: {
+    /** The promotion at which the histories diverge. */
+    token: s.token,
+    /** The tenure of `node` that ended there. */
+    lost: s.token,
+    node: s.nodeId,
+    fromLsn: s.lsn,
+    endLsn: s.lsn,
+    /** The number of committed transactions lost, or null if they could not be counted. */
+    transactions: v.nullable(s.counter),
+  },
+  /** Starts a switchover. The name is stored in the Raft log, so it cannot change. */
+  handover: {
+    from: s.token,
+    target: v.nullable(s.nodeId),
+    /** The reason for an automatic switchover; absent if an operator requested it. */
+    why: s.optional(s.text),
+    drain: s.optional(drainSchema),
+    /** The step of an operation that requests it. */
+    step: s.optional(stepIdSchema),
+  },
+  demoteCluster: {
+    from: s.token,
+    upstream: upstreamSchema,
+    successor: s.name,
+    successorToken: s.optional(s.token),
+    drain: s.optional(drainSchema),
+  },
+  setUpstream: {
+    from: s.token,
+    upstream: upstreamSchema,
+    discardsHistory: v.boolean(),
+    /** See `StandbyCluster.began`. */
+    began: s.optional(s.token),
+    text: s.text,
+  },
+  upstreamTimeline: {
+    since: s.token,
+    timeline: s.integer(1),
+    followed: s.optional(upstreamIdentitySchema),
+    /** The leader's token, if this is the history that the operator has accepted. */
+    acceptedUnder: s.optional(s.token),
+    failover: s.optional(upstreamFailoverSchema),
+  },
+  standbyLeader: { from: s.token, node: s.nodeId, text: s.text },
+  promoteCluster: {
+    from: s.token,
+    node: s.nodeId,
+    /** The upstream's last marker in the node's data. */
+    marker: v.nullable(s.token),
+    timeline: s.integer(1),
+    lsn: s.lsn,
+    planned: v.boolean(),
+    text: s.text,
+    fact: s.optional(factSchema),
+  },
+  cancelHandover: { from: s.token, text: s.text, fact: s.optional(factSchema) },
+  schedule: {
+    from: s.token,
+    target: v.nullable(s.nodeId),
+    dueMs: s.millis,
+    due: s.text,
+    drain: s.optional(drainSchema),
+  },
+  unschedule: {},
+  permitRestart: { token: s.token, shutdownLsn: s.lsn },
+  claimRestart: { token: s.token, shutdownLsn: s.lsn, claim: s.name },
   /** Adds a line to the history and changes nothing else. */
-  | { readonly type: "notice"; readonly text: string; readonly fact?: HistoryFact }
+  notice: { text: s.text, fact: s.optional(factSchema) },
+  /** From the holder of `token`. A non-empty `text` is added to the history. */
+  recordSlots: { token: s.token, record: slotRecordSchema, text: s.text },
+  recordArchive: { token: s.token, record: v.nullable(archiveRecordSchema) },
   /** The scheduled switchover is due. `missed` means that it is too late to start. */
-  | { readonly type: "startScheduled"; readonly from: Token; readonly missed: boolean }
-  | { readonly type: "pause"; readonly paused: boolean }
-  | { readonly type: "maintenance"; readonly id: NodeId; readonly on: boolean }
+  startScheduled: { from: s.token, missed: v.boolean() },
+  pause: { paused: v.boolean() },
+  maintenance: { id: s.nodeId, on: v.boolean() },
   /** Replaces the cluster configuration if it is still at version `base`. */
-  | { readonly type: "configure"; readonly base: number; readonly document: ConfigDocument; readonly summary: string }
-  | { readonly type: "settings"; readonly leaseMs: Millis }
+  configure: { base: s.counter, document: documentSchema, summary: s.text },
+  settings: { leaseMs: s.integer(1) },
   /** The holder of `token` confirms that its lease is, and will stay, within the duration set by entry `setAt`. */
-  | { readonly type: "settleLease"; readonly token: Token; readonly setAt: LogIndex }
+  settleLease: { token: s.token, setAt: s.counter },
   /** An operator changes the options of a recruit in progress. */
-  | {
-      readonly type: "amendRecruit";
-      readonly token: Token;
-      readonly target: NodeId | null;
-      readonly allowDataLoss: boolean;
-      readonly text: string;
-    }
+  amendRecruit: { token: s.token, target: v.nullable(s.nodeId), allowDataLoss: v.boolean(), text: s.text },
   /**
    * `async` ends the guarantee at once, before any list is relaxed. `quorum` takes effect only at `settleSetChange`.
    */
-  | { readonly type: "durabilityMode"; readonly mode: Durability["mode"] }
+  durabilityMode: { mode: modeSchema },
   /**
    * Step 1 of a set change: elections now use the union and the smaller k. It is valid while a primary is granted or
    * writable. A change in progress is redirected to the new target.
    */
-  | {
-      readonly type: "beginSetChange";
-      readonly token: Token;
-      readonly version: number;
-      readonly members: readonly NodeId[];
-      readonly acks: number;
-      /** The set has standbys whose tags exclude them, because no others can satisfy a quorum rule. */
-      readonly despiteTags?: boolean;
-      readonly text: string;
-    }
+  beginSetChange: {
+    token: s.token,
+    version: s.counter,
+    members: s.list(s.nodeId),
+    acks: s.counter,
+    /** The set has standbys whose tags exclude them, because no others can satisfy a quorum rule. */
+    despiteTags: s.optional(v.boolean()),
+    text: s.text,
+  },
   /**
    * Step 3, by the primary: the target's list is in force everywhere in its server, and a record that was written after
    * that, at `lsn`, is flushed by k of the target.
    */
-  | { readonly type: "settleSetChange"; readonly token: Token; readonly version: number; readonly lsn: Lsn };
+  settleSetChange: { token: s.token, version: s.counter, lsn: s.lsn },
+  stopCluster: {
+    step: stepIdSchema,
+    drain: s.optional(plannedDrainSchema),
+    awaitsReplay: v.boolean(),
+    isForced: v.boolean(),
+  },
+  leaseEnded: { operation: s.integer(1) },
+  /** Also completes the step. */
+  commitGeneration: {
+    step: stepIdSchema,
+    /** The holder that becomes the primary. */
+    opener: s.nodeId,
+    holders: s.list(s.nodeId),
+    ...stagedDataSchema.entries,
+    text: s.text,
+  },
+  startOperation: { id: s.integer(1), plan: planSchema, requestedBy: s.text },
+  cancelOperation: { id: s.integer(1), requestedBy: s.text },
+  beginStep: { step: stepIdSchema, baseline: s.jsonObject },
+  completeStep: { step: stepIdSchema, report: stepReportSchema },
+  /** Without a failure, this completes a cancellation. */
+  abortOperation: { step: stepIdSchema, failure: v.nullable(failureSchema) },
+};
 
-export type Outcome =
-  | { readonly ok: true; readonly nodeId?: NodeId; readonly token?: Token }
-  | { readonly ok: false; readonly code: string; readonly message: string };
+export const outcomeSchema = s.variant("ok", [
+  s.openObject({ ok: v.literal(true), nodeId: s.optional(s.nodeId), token: s.optional(s.token) }),
+  s.openObject({ ok: v.literal(false), code: s.longText, message: s.longText }),
+]);
+export type Outcome = s.Infer<typeof outcomeSchema>;

@@ -2,56 +2,46 @@
  * The database generation, and the stop during which it changes (docs/internals/generations.md). A restore or an upgrade
  * replaces the database, while the cluster keeps its Raft group, members and history.
  */
-import type { NodeId } from "../../raft/types.js";
-import type { PlannedDrain } from "./operations/definition.js";
-import type { StepId } from "./operations/record.js";
+import * as v from "valibot";
+import * as s from "../values/schema.js";
+import { plannedDrainSchema } from "./operations/definition.js";
 
 /** Present from an operation's stop until it commits a generation, fails or is canceled. No primary can begin meanwhile. */
-export interface ClusterStop {
-  readonly operation: number;
-  readonly drain?: PlannedDrain;
+export const clusterStopSchema = s.object({
+  operation: s.integer(1),
+  drain: s.optional(plannedDrainSchema),
   /** A standby stops only when it has replayed the primary's shutdown checkpoint. */
-  readonly awaitsReplay: boolean;
+  awaitsReplay: v.boolean(),
   /** The primary is no longer waited for, and its lease is not renewed. */
-  readonly isForced: boolean;
+  isForced: v.boolean(),
   /** The leader has waited for that lease to run out. */
-  readonly hasLeaseEnded: boolean;
-}
+  hasLeaseEnded: v.boolean(),
+});
+export type ClusterStop = s.Infer<typeof clusterStopSchema>;
 
-export interface Generation {
+export const generationSchema = s.object({
   /** Counts from 2, because the database that founded the cluster has no record. */
-  readonly number: number;
+  number: s.integer(2),
   /** The token of its first primary. Data whose history has no token from this one on belongs to an earlier generation. */
-  readonly token: { readonly term: number; readonly index: number };
-  readonly operation: number;
+  token: s.token,
+  operation: s.integer(1),
   /** The nodes that had staged its data at the commit. */
-  readonly holders: readonly NodeId[];
+  holders: s.list(s.nodeId),
   /** The end of the shutdown checkpoint in that data. */
-  readonly endLsn: string;
-}
+  endLsn: s.lsn,
+});
+export type Generation = s.Infer<typeof generationSchema>;
 
 /** Describes staged data. */
-export interface StagedData {
-  readonly systemIdentifier: string;
-  readonly serverMajor: number;
+export const stagedDataSchema = s.object({
+  systemIdentifier: s.name,
+  serverMajor: s.integer(1),
   /** Above every timeline that the cluster has had. */
-  readonly timeline: number;
+  timeline: s.integer(1),
   /** Where that timeline begins. */
-  readonly forkLsn: string;
-  readonly endLsn: string;
+  forkLsn: s.lsn,
+  endLsn: s.lsn,
   /** The logical slots that it still has. */
-  readonly keptSlots: readonly string[];
-}
-
-export type GenerationCommand =
-  | ({ readonly type: "stopCluster"; readonly step: StepId } & Pick<ClusterStop, "drain" | "awaitsReplay" | "isForced">)
-  | { readonly type: "leaseEnded"; readonly operation: number }
-  /** Also completes the step. */
-  | ({
-      readonly type: "commitGeneration";
-      readonly step: StepId;
-      /** The holder that becomes the primary. */
-      readonly opener: NodeId;
-      readonly holders: readonly NodeId[];
-      readonly text: string;
-    } & StagedData);
+  keptSlots: s.list(s.name),
+});
+export type StagedData = s.Infer<typeof stagedDataSchema>;

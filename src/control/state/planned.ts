@@ -1,49 +1,56 @@
 /** Planned switchovers and restarts. */
 
-import type { Millis, NodeId } from "../../raft/types.js";
-import type { Lsn } from "../values/lsn.js";
-import type { Token } from "../values/token.js";
+import * as v from "valibot";
+import * as s from "../values/schema.js";
 
 /** How one switchover treats running transactions. */
-export interface DrainOptions {
+export const drainSchema = s.object({
   /** Null uses the primary's `pg_replica.drain_timeout`. */
-  readonly timeoutMs: Millis | null;
+  timeoutMs: v.nullable(s.counter),
   /** Continue if the drain times out or `pre_switchover` fails. */
-  readonly force: boolean;
-}
+  force: v.boolean(),
+});
+export type DrainOptions = s.Infer<typeof drainSchema>;
 
-export interface Scheduled {
-  readonly from: Token;
-  readonly target: NodeId | null;
+export const scheduledSchema = s.object({
+  from: s.token,
+  target: v.nullable(s.nodeId),
   /** By the wall clock of the Raft leader at that time. */
-  readonly dueMs: Millis;
+  dueMs: s.millis,
   /** `dueMs` as text. */
-  readonly due: string;
-  readonly drain?: DrainOptions;
-}
+  due: s.text,
+  drain: s.optional(drainSchema),
+});
+export type Scheduled = s.Infer<typeof scheduledSchema>;
 
 /** Allows one start outside recovery from the shutdown checkpoint that ends at `shutdownLsn`. */
-export interface RestartPermit {
-  readonly token: Token;
-  readonly shutdownLsn: Lsn;
+export const restartPermitSchema = s.object({
+  token: s.token,
+  shutdownLsn: s.lsn,
   /** The random ID of the process that used the permit; null while it is unused. */
-  readonly claim: string | null;
-}
+  claim: v.nullable(s.name),
+});
+export type RestartPermit = s.Infer<typeof restartPermitSchema>;
 
-export interface RestartRequest {
+export const restartRequestSchema = v.object({
   /** Allows restarting the primary although another node could take over. */
-  readonly inPlace?: boolean;
+  inPlace: v.exactOptional(v.boolean()),
   /** How long the leader waits for a restarting primary before it fails over. */
-  readonly timeoutMs?: Millis;
+  timeoutMs: v.exactOptional(v.pipe(v.number(), v.finite(), v.minValue(1))),
   /** Restart only if a parameter change requires it. */
-  readonly pendingOnly?: boolean;
+  pendingOnly: v.exactOptional(v.boolean()),
   /** Restart only if the node has this role. */
-  readonly role?: "primary" | "replica";
+  role: v.exactOptional(v.picklist(["primary", "replica"])),
   /** Restart only if the running PostgreSQL version is older than this. */
-  readonly olderThan?: string;
-}
+  olderThan: v.exactOptional(v.pipe(v.string(), v.regex(/^\d{1,4}(\.\d{1,4}){1,2}$/))),
+});
+export type RestartRequest = s.Infer<typeof restartRequestSchema>;
 
-export interface ScheduledRestart extends RestartRequest {
+const latestDateMs = 8.64e15;
+
+export const scheduledRestartSchema = v.object({
+  ...restartRequestSchema.entries,
   /** By the node's own wall clock. */
-  readonly dueMs: Millis;
-}
+  dueMs: v.pipe(v.number(), v.minValue(0), v.maxValue(latestDateMs)),
+});
+export type ScheduledRestart = s.Infer<typeof scheduledRestartSchema>;

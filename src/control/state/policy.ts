@@ -1,27 +1,22 @@
 /** The operator's rules for sites and for quorum mode, which are sections of the cluster configuration. */
-import * as c from "../values/check.js";
+import * as v from "valibot";
+import * as s from "../values/schema.js";
 
-export interface SitePolicy {
+export const sitePolicySchema = s.object({
   /** The site in which a failover looks for the new primary first. */
-  readonly preferred?: string;
-}
-
-export interface QuorumPolicy {
-  /** The number of standbys that a commit waits for, while that many are available. */
-  readonly acks?: number;
-  /** Whether a commit waits for another site: `preferred` while one is available, `required` always. */
-  readonly second_site?: "preferred" | "required";
-  /** True if commits wait rather than continue on the primary alone. */
-  readonly strict?: boolean;
-}
-
-export const checkSitePolicy = c.object<SitePolicy>({ preferred: c.optional(c.name) });
-
-export const checkQuorumPolicy = c.object<QuorumPolicy>({
-  acks: c.optional(c.integer(1)),
-  second_site: c.optional(c.oneOf("preferred", "required")),
-  strict: c.optional(c.boolean),
+  preferred: s.optional(s.name),
 });
+export type SitePolicy = s.Infer<typeof sitePolicySchema>;
+
+export const quorumPolicySchema = s.object({
+  /** The number of standbys that a commit waits for, while that many are available. */
+  acks: s.optional(s.integer(1)),
+  /** Whether a commit waits for another site: `preferred` while one is available, `required` always. */
+  second_site: s.optional(v.picklist(["preferred", "required"])),
+  /** True if commits wait rather than continue on the primary alone. */
+  strict: s.optional(v.boolean()),
+});
+export type QuorumPolicy = s.Infer<typeof quorumPolicySchema>;
 
 type Located = { readonly tags: { readonly site?: string } } | undefined;
 

@@ -1,63 +1,70 @@
 /** What the primary records in the Raft log about its replication slots and its archiver. See docs/internals/retention.md. */
-import * as c from "../values/check.js";
+import * as v from "valibot";
+import * as s from "../values/schema.js";
 
-/** The persistent fields of a slot. */
-export interface SlotState {
-  readonly name: string;
-  /** Null if the slot reserves no WAL. */
-  readonly restartLsn: string | null;
-  /** 0 if the slot retains no catalog rows. */
-  readonly catalogXmin: number;
-  readonly logical?: LogicalState;
-}
-
-export interface LogicalState {
-  /** The database's OID. */
-  readonly database: number;
-  readonly plugin: string;
-  readonly confirmedLsn: string;
-  /** The serialized snapshot at the restart position, in hexadecimal; empty if there is none, or if it is in the WAL. */
-  readonly snapshot: string;
-  readonly snapshotAt?: LoggedSnapshot;
-  /** This field and the next are absent on PostgreSQL 13. */
-  readonly twoPhase?: boolean;
-  readonly twoPhaseLsn?: string | null;
-}
+const lsn = s.matching(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/, "a WAL position");
+const slotName = s.matching(/^[a-z0-9_]{1,63}$/, "a slot name");
+const hex = s.matching(/^[0-9a-f]*$/, "hexadecimal digits");
 
 /** The WAL record that contains a snapshot. */
-export interface LoggedSnapshot {
-  readonly startLsn: string;
-  readonly endLsn: string;
-  readonly bytes: number;
-  readonly digest: string;
-}
+const loggedSnapshotSchema = s.object({ startLsn: lsn, endLsn: lsn, bytes: s.integer(1), digest: hex });
+export type LoggedSnapshot = s.Infer<typeof loggedSnapshotSchema>;
 
-export interface RecordedSlot extends SlotState {
+const logicalSchema = s.object({
+  /** The database's OID. */
+  database: s.integer(1),
+  plugin: s.name,
+  confirmedLsn: lsn,
+  /** The serialized snapshot at the restart position, in hexadecimal; empty if there is none, or if it is in the WAL. */
+  snapshot: hex,
+  snapshotAt: s.optional(loggedSnapshotSchema),
+  /** This field and the next are absent on PostgreSQL 13. */
+  twoPhase: s.optional(v.boolean()),
+  twoPhaseLsn: s.optional(v.nullable(lsn)),
+});
+export type LogicalState = s.Infer<typeof logicalSchema>;
+
+/** The persistent fields of a slot. */
+const slotStateSchema = s.object({
+  name: slotName,
+  /** Null if the slot reserves no WAL. */
+  restartLsn: v.nullable(lsn),
+  /** 0 if the slot retains no catalog rows. */
+  catalogXmin: s.counter,
+  logical: s.optional(logicalSchema),
+});
+export type SlotState = s.Infer<typeof slotStateSchema>;
+
+const recordedSlotSchema = s.object({
+  ...slotStateSchema.entries,
   /** The promotion under which the slot was first seen in this state. Its positions belong to that history. */
-  readonly token: string;
+  token: s.matching(/^[1-9]\d{0,14}\.[1-9]\d{0,14}$/, "a token"),
   /** The oldest file in pg_logical/mappings that the slot needs. These files result from rewriting a catalog. */
-  readonly mapping?: string;
-}
+  mapping: s.optional(s.matching(/^map-[\w-]+$/, "the name of a mapping file")),
+});
+export type RecordedSlot = s.Infer<typeof recordedSlotSchema>;
 
-export interface SlotRecord {
+export const slotRecordSchema = s.object({
   /** Counts from 1. */
-  readonly version: number;
-  readonly slots: readonly RecordedSlot[];
+  version: s.counter,
+  slots: s.list(recordedSlotSchema),
   /** The failover slots that PostgreSQL 17 and later synchronize by themselves. */
-  readonly native: readonly string[];
+  native: s.list(slotName),
   /** Declared logical slots that were lost. Creating them again would hide the gap from their consumers. */
-  readonly lost: readonly string[];
+  lost: s.list(slotName),
   /** True if no recorded slot can have lost catalog rows. Otherwise, each node searches the WAL for their removal. */
-  readonly isChecked?: boolean;
-}
+  isChecked: s.optional(v.boolean()),
+});
+export type SlotRecord = s.Infer<typeof slotRecordSchema>;
 
 /** Where the files begin that may be missing from the archive. */
-export interface ArchiveRecord {
+export const archiveRecordSchema = s.object({
   /** A position in the oldest such WAL segment. */
-  readonly fromLsn: string;
+  fromLsn: lsn,
   /** The timeline of a history file. */
-  readonly fromTimeline: number;
-}
+  fromTimeline: s.integer(1),
+});
+export type ArchiveRecord = s.Infer<typeof archiveRecordSchema>;
 
 export const noSlots: SlotRecord = { version: 0, slots: [], native: [], lost: [] };
 
@@ -68,49 +75,8 @@ export const maxSnapshotLength = 128 * 1024;
 /** Limits a snapshot in the WAL. */
 export const maxLoggedLength = 2 * 1024 * 1024;
 
-function matching(pattern: RegExp, expected: string): c.Check<string> {
-  return (value, path) => {
-    if (typeof value !== "string" || !pattern.test(value)) throw new c.Mismatch(path, expected);
-    return value;
-  };
-}
-
-const lsn = matching(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/, "a WAL position");
-const slotName = matching(/^[a-z0-9_]{1,63}$/, "a slot name");
-
-const hex = matching(/^[0-9a-f]*$/, "hexadecimal digits");
-
-const logical = c.object<LogicalState>({
-  database: c.integer(1),
-  plugin: c.name,
-  confirmedLsn: lsn,
-  snapshot: hex,
-  snapshotAt: c.optional(c.object<LoggedSnapshot>({ startLsn: lsn, endLsn: lsn, bytes: c.integer(1), digest: hex })),
-  twoPhase: c.optional(c.boolean),
-  twoPhaseLsn: c.optional(c.nullable(lsn)),
-});
-
-export const checkSlotRecord = c.object<SlotRecord>({
-  version: c.integer(0),
-  slots: c.list(
-    c.object<RecordedSlot>({
-      name: slotName,
-      restartLsn: c.nullable(lsn),
-      catalogXmin: c.integer(0),
-      logical: c.optional(logical),
-      token: matching(/^[1-9]\d{0,14}\.[1-9]\d{0,14}$/, "a token"),
-      mapping: c.optional(matching(/^map-[\w-]+$/, "the name of a mapping file")),
-    }),
-  ),
-  native: c.list(slotName),
-  lost: c.list(slotName),
-  isChecked: c.optional(c.boolean),
-});
-
-export const checkArchiveRecord = c.object<ArchiveRecord>({ fromLsn: lsn, fromTimeline: c.integer(1) });
-
 export function sameRecord(a: SlotRecord, b: SlotRecord): boolean {
-  return JSON.stringify(checkSlotRecord(a, "")) === JSON.stringify(checkSlotRecord(b, ""));
+  return JSON.stringify(s.parse(slotRecordSchema, a)) === JSON.stringify(s.parse(slotRecordSchema, b));
 }
 
 export function withoutLogicalSlots(record: SlotRecord): SlotRecord {

@@ -4,6 +4,7 @@ const titles: ReadonlyMap<string, string> = new Map(
   Object.entries({
     bootstrap: "Cluster created",
     forceQuorum: "Quorum forced",
+    raiseProtocol: "Cluster upgraded",
     addMember: "Node joined",
     updateMember: "Node changed",
     removeMember: "Node removed",

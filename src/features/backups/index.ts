@@ -2,7 +2,8 @@
 
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
-import { dateMs, integer } from "../../transport/fields.js";
+import { counter } from "../../control/values/schema.js";
+import { dateMs } from "../../transport/fields.js";
 import type { Feature } from "../feature.js";
 import { backupsAgent } from "./agent/feature.js";
 import { backupMetrics } from "./http/metrics.js";
@@ -18,7 +19,7 @@ export const backups: Feature = {
     whyNoRepository: () => runTask("whyNoRepository", config().server.pgdata).catch(describeError),
   }),
   gossip: {
-    backup: v.exactOptional(v.object({ archivedAtMs: v.exactOptional(dateMs), percent: v.exactOptional(integer) })),
+    backup: v.exactOptional(v.object({ archivedAtMs: v.exactOptional(dateMs), percent: v.exactOptional(counter) })),
   },
   http: { metrics: backupMetrics, cards: ({ backups }) => (backups ? { backups } : {}) },
   tasks: () => import("./tasks/table.js"),

@@ -1,18 +1,19 @@
 /** Queries a server outside the cluster, which may or may not run pg_replica. */
+
 import type pg from "pg";
-import { checkFailover, checkHandedOver, checkToken } from "../../control/consensus/codec.js";
 import { bracketed } from "../../control/diagnosis/view.js";
 import type { TimelineHistory } from "../../control/standby-cluster/history.js";
 import {
   type ClusterRole,
+  clusterRoleSchema,
   NoAnswerError,
   type RemoteRole,
   type RemoteServer,
 } from "../../control/standby-cluster/upstream.js";
 import type { UpstreamFailover } from "../../control/state/standby.js";
-import * as c from "../../control/values/check.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { formatLsn, normalizeLsn, parseLsn } from "../../control/values/lsn.js";
+import * as s from "../../control/values/schema.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { parseConninfo } from "../client/conninfo.js";
 import { rewindFunctions } from "../client/replication-role.js";
@@ -37,25 +38,7 @@ export function parseHistory(timeline: number, text: string): TimelineHistory {
   return { timeline, ancestors: forks.map((fork) => ({ timeline: fork.timeline, lsn: formatLsn(fork.lsn) })) };
 }
 
-const checkLsn: c.Check<Lsn> = (value, path) => formatLsn(parseLsn(c.text(value, path)));
-const checkRole = c.object<ClusterRole>({
-  clusterId: c.name,
-  role: c.oneOf("primary", "standby"),
-  standbyLeader: c.nullable(c.object({ name: c.name, timeline: c.integer(1), lsn: checkLsn, streaming: c.boolean })),
-  handedOver: c.nullable(checkHandedOver),
-  token: c.optional(checkToken),
-  successorToken: c.optional(checkToken),
-  isConfirmed: c.optional(c.boolean),
-  generation: c.optional(c.integer(1)),
-  failovers: c.optional(c.list(checkFailover)),
-  hasMajority: c.optional(c.boolean),
-  whyNotPromotable: c.optional(c.text),
-});
-
-/** Selects the known keys, so that a later release can add others. */
-const roleSql = `(SELECT jsonb_object_agg(key, value) FROM jsonb_each(pg_replica.cluster_role())
-  WHERE key IN ('clusterId', 'role', 'standbyLeader', 'handedOver', 'token', 'successorToken', 'isConfirmed',
-    'generation', 'failovers', 'hasMajority', 'whyNotPromotable'))`;
+const roleSql = "pg_replica.cluster_role()";
 
 const factsSql = `
 SELECT pg_is_in_recovery() AS recovery, current_user AS role, extract(epoch FROM pg_postmaster_start_time())::text AS started,
@@ -137,7 +120,7 @@ async function readFence(client: pg.Client): Promise<boolean> {
 /** Null if the agent does not answer. */
 function readRole(client: pg.Client): Promise<ClusterRole | null> {
   return oneRow<{ cluster: unknown }>(client, `SELECT ${roleSql} AS cluster`).then(
-    ({ cluster }) => checkRole(cluster, ""),
+    ({ cluster }) => s.parse(clusterRoleSchema, cluster),
     () => null,
   );
 }
@@ -158,7 +141,7 @@ export function askRole(dsn: string): Promise<RemoteRole> {
       isAgentSilent = !withoutRole.has(error.code ?? "");
       return ask("NULL").catch(({ message }: Error) => Promise.reject(new NoAnswerError(message)));
     });
-    const role = cluster === null ? null : checkRole(cluster, "");
+    const role = cluster === null ? null : s.parse(clusterRoleSchema, cluster);
     return { name: serverName(dsn), inRecovery: recovery, cluster: role, isAgentSilent };
   });
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { commandContextFor, memberFor, stepContextFor } from "../../../src/agent/feature-powers.js";
 import { agentFeatures } from "../../../src/agent/features.js";
-import { coreEntryTypes } from "../../../src/control/consensus/codec.js";
+import { coreEntries } from "../../../src/control/state/entries.js";
 import { checkFeatureGossip } from "../../../src/transport/fields.js";
 
 const done = async () => "done";
@@ -26,7 +26,7 @@ test("the features can propose only three of the core's entries", async () => {
   for (const feature of agentFeatures.parts) {
     const { leader } = stepContextFor(feature, { leader: node } as never);
     const ways = [memberFor(feature, node as never, {} as never), commandContextFor(feature, node as never), leader];
-    for (const type of coreEntryTypes) {
+    for (const type of Object.keys(coreEntries)) {
       const results = await Promise.all(ways.map((way) => succeeds(way?.submit({ type } as never))));
       if (results.includes(true)) proposed.push(`${feature.name}: ${type}`);
     }

@@ -17,10 +17,10 @@ function refuses(value: unknown, field: string): void {
 
 test("R61: entries must follow each other from prevIndex on, with terms that never fall", () => {
   assert.equal(validateMessage({ ...append, entries: [noop] }).type, "AppendEntries");
-  refuses({ ...append, entries: [{ ...noop, index: 5 }] }, "entries[0].index");
-  refuses({ ...append, entries: [{ ...noop, term: 1 }] }, "entries[0].term");
-  refuses({ ...append, entries: [{ ...noop, term: 6 }] }, "entries[0].term");
-  refuses({ ...append, entries: [noop, { ...noop, index: 5, term: 4 }] }, "entries[1].term");
+  refuses({ ...append, entries: [{ ...noop, index: 5 }] }, "entries.0.index");
+  refuses({ ...append, entries: [{ ...noop, term: 1 }] }, "entries.0.term");
+  refuses({ ...append, entries: [{ ...noop, term: 6 }] }, "entries.0.term");
+  refuses({ ...append, entries: [noop, { ...noop, index: 5, term: 4 }] }, "entries.1.term");
   refuses({ ...append, entries: "none" }, "entries");
 });
 
@@ -33,16 +33,16 @@ test("R53: numbers must be safe integers and terms leave room for elections", ()
 });
 
 test("validation rejects payloads that are not bytes, and invalid configurations", () => {
-  refuses({ ...append, entries: [{ ...noop, type: "data", data: "x" }] }, "entries[0].data");
+  refuses({ ...append, entries: [{ ...noop, type: "data", data: "x" }] }, "entries.0.data");
   const config = { ...votersOf(1, 2), learners: [2] };
-  refuses({ ...append, entries: [{ ...noop, type: "config", config }] }, "entries[0].config");
+  refuses({ ...append, entries: [{ ...noop, type: "config", config }] }, "entries.0.config");
   const snapshot = { index: 3, term: 9, config: votersOf(1), data: new Uint8Array(0) };
   refuses({ ...base, type: "InstallSnapshot", snapshot }, "snapshot.term");
 });
 
 test("unknown types and shapes are refused", () => {
   refuses(null, "");
-  refuses([], "");
+  refuses([], "type");
   refuses({ ...base, type: "Propose" }, "type");
   refuses({ ...base, type: "RequestVote", lastIndex: 1, lastTerm: 1, transfer: 1 }, "transfer");
   refuses({ ...base, to: 2, type: "HeartbeatResponse", round: 0 }, "to");

@@ -20,7 +20,7 @@ interface Cluster {
   readonly snapshotIndex: number;
   /** What the release's decoder accepts. */
   readonly kinds: readonly string[];
-  /** From its table of protocol versions, as in "promote.loss". */
+  /** As in "promote.loss". */
   readonly optionalFields: readonly string[];
 }
 
@@ -117,6 +117,21 @@ for (const which of [cluster, formerStandbyCluster]) {
       assert.deepEqual(controlMachine.load(controlMachine.save(last)), last);
     },
   );
+}
+
+for (const which of [cluster, formerStandbyCluster]) {
+  const since = { ...which, since: "0.9.0" };
+  testSample<Cluster>(`${which.sample}: entries and snapshots encode to the same bytes`, since, async ({ root }) => {
+    const snapshotAfter = snapshotsOf(root);
+    const textOf = (data: Uint8Array) => Buffer.from(data).toString();
+    for (const { data, index } of dataOf((await open(join(root, "whole"))).entries)) {
+      assert.equal(textOf(controlMachine.encode(decodeCommand(data))), textOf(data));
+      assert.equal(
+        textOf(controlMachine.save(controlMachine.load(snapshotAfter(index)))),
+        textOf(snapshotAfter(index)),
+      );
+    }
+  });
 }
 
 testSample<Cluster>(

@@ -21,8 +21,9 @@ import type { Container } from "../../../src/cli/container/environment.js";
 import { readDeparture } from "../../../src/cli/leave/departure.js";
 import { nodeEnvironmentFile, parseEnvironment, readPlan } from "../../../src/cli/setup/layout.js";
 import type { AgentConfig } from "../../../src/control/config/agent-config.js";
-import { checkUpstream } from "../../../src/control/consensus/codec.js";
 import { originsFile, parseOrigins } from "../../../src/control/retention/origins.js";
+import { upstreamSchema } from "../../../src/control/state/standby.js";
+import { parse } from "../../../src/control/values/schema.js";
 import { comparisonAccess } from "../../../src/features/compare/adapters/access.js";
 import { CredentialFiles } from "../../../src/features/rotation/adapters/credential-files.js";
 import { undoUpgrade } from "../../../src/features/upgrade/tasks/journal.js";
@@ -140,7 +141,7 @@ testSample<Given>(
     const restart = new RestartInPlace(agent as unknown as RestartInPlaceOptions);
     await restart.load();
     assert.equal(restart.isPlanned, true);
-    assert.deepEqual(checkUpstream(JSON.parse(textOf(dir, upstreamFile)), ""), given.upstream);
+    assert.deepEqual(parse(upstreamSchema, JSON.parse(textOf(dir, upstreamFile))), given.upstream);
     assert.deepEqual([...parseOrigins(textOf(dir, originsFile))], given.origins);
     // Two starts with the new parameter have failed, so the third takes it back.
     assert.deepEqual(await new StartFallback(join(pgdata, "postgresql.conf")).starting(), ["shared_buffers"]);

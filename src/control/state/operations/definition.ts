@@ -1,6 +1,7 @@
 /** What the replicated state knows about a kind of operation, and the parts that every plan has. */
+import * as v from "valibot";
 import type { Millis } from "../../../raft/types.js";
-import * as c from "../../values/check.js";
+import * as s from "../../values/schema.js";
 
 export interface BaseStep {
   readonly action: string;
@@ -22,7 +23,7 @@ export interface BasePlan<S extends BaseStep = BaseStep> {
 export interface Definition<P extends BasePlan = BasePlan, Action = P["steps"][number]["action"]> {
   /** Such as "rolling restart". */
   readonly title: string;
-  readonly checkPlan: c.Check<P>;
+  readonly planSchema: s.Schema<P> & { readonly entries: { readonly kind: { readonly literal: string } } };
   /** After a failure, the operation stays active until its runner has rolled it back, as it does after a cancellation. */
   readonly rollsBack?: true;
   /** Once this step has completed, a failed step is retried, nothing is rolled back, and a cancellation is refused. */
@@ -59,30 +60,24 @@ export interface Definition<P extends BasePlan = BasePlan, Action = P["steps"][n
 const mostSteps = 256;
 const longestWaitMs = 3_600_000;
 
-export const phrase = c.where(c.name, (text) => /^\P{Cc}{1,500}$/u.test(text), "one line of at most 500 characters");
-export const waitMs = (leastMs: Millis) => c.where(c.integer(leastMs), (ms) => ms <= longestWaitMs, "at most an hour");
+export const phrase = s.matching(/^\P{Cc}{1,500}$/u, "one line of at most 500 characters");
+export const waitMs = (leastMs: Millis) => v.pipe(s.integer(leastMs), v.maxValue(longestWaitMs, "at most an hour"));
 
 /** As `DrainOptions`. */
-export interface PlannedDrain {
-  readonly timeoutMs: Millis | null;
-  readonly force: boolean;
-}
-
-export const checkDrain = c.object<PlannedDrain>({ timeoutMs: c.nullable(waitMs(0)), force: c.boolean });
+export const plannedDrainSchema = s.object({ timeoutMs: v.nullable(waitMs(0)), force: v.boolean() });
+export type PlannedDrain = s.Infer<typeof plannedDrainSchema>;
 
 export const stepFields = { node: phrase, text: phrase };
 
-/** Checks a step that has no fields of its own. */
+/** A step that has no fields of its own. */
 export function plainStep<const A extends string>(...actions: readonly A[]) {
-  return c.object<BaseStep & { readonly action: A }>({ action: c.oneOf(...actions), ...stepFields } as c.Shape<
-    BaseStep & { readonly action: A }
-  >);
+  return s.object({ action: v.picklist(actions), ...stepFields });
 }
 
-export function planFields<const K extends string, S extends BaseStep>(kind: K, step: c.Check<S>) {
+export function planFields<const K extends string, S extends BaseStep>(kind: K, step: s.Schema<S>) {
   return {
-    kind: c.oneOf(kind),
-    steps: c.where(c.list(step), (steps) => steps.length <= mostSteps, `at most ${mostSteps} steps`),
+    kind: v.literal(kind),
+    steps: v.pipe(s.list(step), v.maxLength(mostSteps, `at most ${mostSteps} steps`)),
     timeoutMs: waitMs(1),
   };
 }

@@ -1,5 +1,6 @@
 /** Every kind of operation, under its name in the log. */
-import * as c from "../../values/check.js";
+import * as v from "valibot";
+import * as s from "../../values/schema.js";
 import { Seam } from "../../values/seam.js";
 import type { Definition } from "./definition.js";
 import { type RestartPlan, rollingRestart } from "./rolling-restart.js";
@@ -21,9 +22,9 @@ export function definitionOf({ kind }: Pick<Plan, "kind">): Definition {
   return definitions()[kind] as Definition;
 }
 
-export const checkPlan = c.lazy(
+export const planSchema = v.lazy(
   featureOperations.derive(() => {
-    const checks = Object.entries(definitions()).map(([kind, { checkPlan }]) => [kind, checkPlan]);
-    return c.tagged<Plan>("kind", Object.fromEntries(checks));
+    const plans = Object.values(definitions()).map((definition) => definition.planSchema);
+    return s.variant("kind", plans) as s.Schema<Plan>;
   }),
 );

@@ -1,30 +1,22 @@
 /** The plan of a rolling restart. */
+import * as v from "valibot";
 import type { LogIndex } from "../../../raft/types.js";
-import * as c from "../../values/check.js";
-import {
-  type BasePlan,
-  type BaseStep,
-  checkDrain,
-  type Definition,
-  type PlannedDrain,
-  phrase,
-  plainStep,
-  planFields,
-  stepFields,
-} from "./definition.js";
+import * as s from "../../values/schema.js";
+import { type Definition, phrase, plainStep, planFields, plannedDrainSchema, stepFields } from "./definition.js";
 
-export type RestartStep = BaseStep &
-  (
-    | { readonly action: "restart" | "awaitReplay" | "checkLimits" }
-    | { readonly action: "switchover"; readonly to: string }
-  );
+const stepSchema = s.variant("action", [
+  plainStep("restart", "awaitReplay", "checkLimits"),
+  s.object({ action: v.literal("switchover"), ...stepFields, to: phrase }),
+]);
+export type RestartStep = s.Infer<typeof stepSchema>;
 
-export interface RestartPlan extends BasePlan<RestartStep> {
-  readonly kind: "rollingRestart";
+const planSchema = s.object({
+  ...planFields("rollingRestart", stepSchema),
   /** The primary that the steps were chosen for; null in a standby cluster. */
-  readonly primary: string | null;
-  readonly drain?: PlannedDrain;
-}
+  primary: v.nullable(phrase),
+  drain: s.optional(plannedDrainSchema),
+});
+export type RestartPlan = s.Infer<typeof planSchema>;
 
 export type RestartBaseline = {
   /** The start time of the server of the step's node. */
@@ -34,24 +26,8 @@ export type RestartBaseline = {
   readonly historyIndex: LogIndex;
 };
 
-const plain = plainStep("restart", "awaitReplay", "checkLimits");
-const step = c.tagged<RestartStep>("action", {
-  restart: plain,
-  awaitReplay: plain,
-  checkLimits: plain,
-  switchover: c.object<Extract<RestartStep, { action: "switchover" }>>({
-    action: c.oneOf("switchover"),
-    ...stepFields,
-    to: phrase,
-  }),
-});
-
 export const rollingRestart: Definition<RestartPlan> = {
   title: "rolling restart",
-  checkPlan: c.object<RestartPlan>({
-    ...planFields("rollingRestart", step),
-    primary: c.nullable(phrase),
-    drain: c.optional(checkDrain),
-  }),
+  planSchema,
   runsInCli: true,
 };

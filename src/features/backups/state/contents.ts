@@ -1,25 +1,28 @@
 /** What a repository holds, and which backups and WAL belong to which history. */
 
+import * as v from "valibot";
 import { compareLsn, formatLsn, type Lsn, parseLsn } from "../../../control/values/lsn.js";
+import * as s from "../../../control/values/schema.js";
 import type { Millis } from "../../../raft/types.js";
-import type { BackupKind } from "./record.js";
+import { backupKinds } from "./record.js";
 import type { ArchivedSegments } from "./segments.js";
 
-export interface BackupSet {
-  readonly label: string;
-  readonly kind: BackupKind;
-  readonly timeline: number;
-  readonly startLsn: Lsn;
-  readonly stopLsn: Lsn;
+export const backupSetSchema = s.object({
+  label: s.name,
+  kind: v.picklist(backupKinds),
+  timeline: s.integer(1),
+  startLsn: s.name,
+  stopLsn: s.name,
   /** Rounded up to a second, so that the backup can be restored to this time. */
-  readonly stoppedAtMs: Millis;
+  stoppedAtMs: s.millis,
   /** The size of the restored database. */
-  readonly bytes: number;
+  bytes: s.counter,
   /** What this backup added to the repository. */
-  readonly storedBytes: number;
+  storedBytes: s.counter,
   /** Identifies the job that took it; null for a backup that was taken with pgBackRest alone. */
-  readonly job: string | null;
-}
+  job: v.nullable(s.text),
+});
+export type BackupSet = s.Infer<typeof backupSetSchema>;
 
 /** A record that replay cannot pass. It begins at `lsn` in the history of `timeline`. */
 export interface WalDamage {

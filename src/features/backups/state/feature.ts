@@ -8,7 +8,7 @@ import { withBackupSettings } from "./kept-settings.js";
 import type { BackupPolicy } from "./policy.js";
 import { policySection } from "./policy.js";
 import type { BackupCommand, BackupState } from "./record.js";
-import { backupCommandFields, checkBackupState } from "./record.js";
+import { backupEntries, backupStateSchema } from "./record.js";
 import { endsArchiving } from "./shell-commands.js";
 import { backupsView } from "./view.js";
 import type { BackupGossip, BackupsView } from "./view-types.js";
@@ -48,13 +48,13 @@ declare module "../../../control/state/config.js" {
 
 export const backupsState: StateFeature = {
   entries: {
-    setRepository: { fields: backupCommandFields.setRepository, apply },
-    startBackupJob: { fields: backupCommandFields.startBackupJob, apply },
-    finishBackupJob: { fields: backupCommandFields.finishBackupJob, apply },
-    failBackupJob: { fields: backupCommandFields.failBackupJob, apply },
-    recordBackupRange: { fields: backupCommandFields.recordBackupRange, apply },
+    setRepository: { fields: backupEntries.setRepository, apply },
+    startBackupJob: { fields: backupEntries.startBackupJob, apply },
+    finishBackupJob: { fields: backupEntries.finishBackupJob, apply },
+    failBackupJob: { fields: backupEntries.failBackupJob, apply },
+    recordBackupRange: { fields: backupEntries.recordBackupRange, apply },
   },
-  field: { name: "backups", after: "archive", check: checkBackupState },
+  field: { name: "backups", after: "archive", schema: backupStateSchema },
   gossipField: "backup",
   configSection: policySection,
   completeConfig: ({ backups, config }, document) =>

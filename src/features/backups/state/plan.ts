@@ -3,12 +3,13 @@
  * which after an earlier restore silently gives the data of another branch.
  */
 
-import * as c from "../../../control/values/check.js";
 import { compareLsn, type Lsn } from "../../../control/values/lsn.js";
+import * as s from "../../../control/values/schema.js";
 import type { Millis } from "../../../raft/types.js";
 import {
   type BackupSet,
   type Branch,
+  backupSetSchema,
   backupsOn,
   type History,
   joinContinued,
@@ -20,51 +21,25 @@ import {
   timelineAt,
 } from "./contents.js";
 import { BackupError } from "./errors.js";
-import { backupKinds } from "./record.js";
-import { checkTarget, describeTarget, type RestoreTarget } from "./target.js";
+import { describeTarget, type RestoreTarget, type Stop, stopSchema } from "./target.js";
 import { formatTime } from "./time.js";
 
-/** Where recovery stops. A restore point or a backup has been replaced by its position. */
-export type Stop = Exclude<RestoreTarget, { kind: "name" | "backup" }>;
+export type { Stop };
 
-export interface RestorePlan {
-  readonly backup: BackupSet;
+export const restorePlanSchema = s.object({
+  backup: backupSetSchema,
   /** Recovery follows the history of this timeline. */
-  readonly timeline: number;
-  readonly stop: Stop;
+  timeline: s.integer(1),
+  stop: stopSchema,
   /** The end of the WAL that recovery could reach when the plan was made. */
-  readonly archivedToLsn: Lsn;
-  readonly major: number;
-  readonly systemIdentifier: string;
-  readonly superuser: string;
+  archivedToLsn: s.name,
+  major: s.integer(1),
+  systemIdentifier: s.name,
+  superuser: s.name,
   /** The highest timeline in the repository. */
-  readonly newestTimeline: number;
-}
-
-export const checkRestorePlan = c.object<RestorePlan>({
-  backup: c.object<BackupSet>({
-    label: c.name,
-    kind: c.oneOf(...backupKinds),
-    timeline: c.integer(1),
-    startLsn: c.name,
-    stopLsn: c.name,
-    stoppedAtMs: c.millis,
-    bytes: c.integer(0),
-    storedBytes: c.integer(0),
-    job: c.nullable(c.text),
-  }),
-  timeline: c.integer(1),
-  stop: c.where(
-    checkTarget,
-    ({ kind }) => kind !== "name" && kind !== "backup",
-    "a time, a position or the end",
-  ) as c.Check<Stop>,
-  archivedToLsn: c.name,
-  major: c.integer(1),
-  systemIdentifier: c.name,
-  superuser: c.name,
-  newestTimeline: c.integer(1),
+  newestTimeline: s.integer(1),
 });
+export type RestorePlan = s.Infer<typeof restorePlanSchema>;
 
 /** The archive's file times come from the storage's clock. */
 const clockToleranceMs = 60_000;

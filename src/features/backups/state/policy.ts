@@ -2,22 +2,23 @@
 
 import { ConfigError, fields, matching, type Path, text } from "../../../control/config/input.js";
 import type { ConfigSection } from "../../../control/state/config.js";
-import * as c from "../../../control/values/check.js";
 import { parseDurationMs } from "../../../control/values/quantity.js";
+import * as s from "../../../control/values/schema.js";
 import type { Millis } from "../../../raft/types.js";
 
 /** As the operator wrote it. */
-export interface BackupPolicy {
-  readonly full_every?: string;
-  readonly incremental_every?: string;
-  readonly verify_every?: string;
+const policySchema = s.object({
+  full_every: s.optional(s.text),
+  incremental_every: s.optional(s.text),
+  verify_every: s.optional(s.text),
   /** One instant of the schedule in UTC, such as "sun 02:00". The intervals count from there. */
-  readonly at?: string;
+  at: s.optional(s.text),
   /** A number of full backups, or of days. */
-  readonly keep?: string;
+  keep: s.optional(s.text),
   /** Where verifications restore to. */
-  readonly scratch_directory?: string;
-}
+  scratch_directory: s.optional(s.text),
+});
+export type BackupPolicy = s.Infer<typeof policySchema>;
 
 export const defaultPolicy = {
   full_every: "7d",
@@ -27,20 +28,10 @@ export const defaultPolicy = {
   keep: "2",
 } as const;
 
-const setting = c.optional(c.text);
-const policyFields = {
-  full_every: setting,
-  incremental_every: setting,
-  verify_every: setting,
-  at: setting,
-  keep: setting,
-  scratch_directory: setting,
-};
-
 export const policySection: ConfigSection = {
   name: "backup",
-  keys: Object.keys(policyFields),
-  check: c.object<BackupPolicy>(policyFields),
+  keys: Object.keys(policySchema.entries),
+  schema: policySchema,
   parse: backupPolicy,
 };
 

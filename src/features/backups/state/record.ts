@@ -1,135 +1,101 @@
 /** Backups in the replicated state. A job stays there until its outcome is recorded, so it outlives the node that runs it. */
 
-import * as c from "../../../control/values/check.js";
-import type { Token } from "../../../control/values/token.js";
-import type { LogIndex, Millis, NodeId } from "../../../raft/types.js";
-import { checkRepositorySettings, type RepositorySettings } from "./repository.js";
+import * as v from "valibot";
+import type { EntryOf } from "../../../control/state/entries.js";
+import * as s from "../../../control/values/schema.js";
+import { repositorySettingsSchema } from "./repository.js";
 
 export const backupKinds = ["full", "diff", "incr"] as const;
 export type BackupKind = (typeof backupKinds)[number];
 export const jobKinds = [...backupKinds, "verify"] as const;
 export type JobKind = (typeof jobKinds)[number];
 
-export interface JobRequest {
+const jobId = s.integer(1);
+
+const jobRequestSchema = s.object({
   /** Counts from 1. */
-  readonly id: number;
-  readonly kind: JobKind;
+  id: jobId,
+  kind: v.picklist(jobKinds),
   /** Null for whichever node is the primary. */
-  readonly node: NodeId | null;
+  node: v.nullable(s.nodeId),
   /** Replaces `backup.scratch_directory`. */
-  readonly directory?: string;
-}
+  directory: s.optional(s.name),
+});
+export type JobRequest = s.Infer<typeof jobRequestSchema>;
 
-export interface Job extends JobRequest {
+const jobSchema = s.object({
+  ...jobRequestSchema.entries,
   /** The entry that started it, and its proposer's wall-clock time. */
-  readonly index: LogIndex;
-  readonly requestedAtMs: Millis;
-}
+  index: s.counter,
+  requestedAtMs: s.millis,
+});
+export type Job = s.Infer<typeof jobSchema>;
 
-export interface JobResult {
+const jobResultSchema = s.object({
   /** The backup that was taken or verified. */
-  readonly label: string;
+  label: s.name,
   /** A full backup replaces a requested one that has nothing to build on. */
-  readonly kind: BackupKind;
-  readonly bytes: number;
+  kind: v.picklist(backupKinds),
+  bytes: s.counter,
   /** What a verification has checked, or the warnings about a backup, one on each line. */
-  readonly text: string;
-}
+  text: s.text,
+});
+export type JobResult = s.Infer<typeof jobResultSchema>;
 
-export interface Success extends JobResult {
-  readonly requestedAtMs: Millis;
-  readonly atMs: Millis;
-  readonly node: string;
+const successSchema = s.object({
+  ...jobResultSchema.entries,
+  requestedAtMs: s.millis,
+  atMs: s.millis,
+  node: s.text,
   /** See `branchOf`. */
-  readonly branch: string;
-  readonly token: Token | null;
-}
+  branch: s.name,
+  token: v.nullable(s.token),
+});
+export type Success = s.Infer<typeof successSchema>;
 
-export interface JobFailure {
-  readonly kind: JobKind;
-  readonly atMs: Millis;
-  readonly message: string;
+const jobFailureSchema = s.object({
+  kind: v.picklist(jobKinds),
+  atMs: s.millis,
+  message: s.text,
   /** The schedule starts no such job before this time. */
-  readonly retryAtMs: Millis;
-}
+  retryAtMs: s.millis,
+});
+export type JobFailure = s.Infer<typeof jobFailureSchema>;
 
 /** What can be restored on the cluster's present history, as the primary last found it. */
-export interface Range {
-  readonly fromMs: Millis;
-  readonly untilMs: Millis;
-}
+const rangeSchema = s.object({ fromMs: s.millis, untilMs: s.millis });
+export type Range = s.Infer<typeof rangeSchema>;
 
-export interface BackupState {
+export const backupStateSchema = s.object({
   /** Null after `backup disable`. */
-  readonly repository: RepositorySettings | null;
+  repository: v.nullable(repositorySettingsSchema),
   /** The entry that set `repository`. */
-  readonly version: LogIndex;
+  version: s.counter,
   /** The ID of the newest job. */
-  readonly jobs: number;
-  readonly job?: Job;
+  jobs: s.counter,
+  job: s.optional(jobSchema),
   /** The last few jobs, for the commands that wait for them. */
-  readonly ended: ReadonlyArray<{ readonly id: number; readonly failure: string | null }>;
-  readonly lastBackup?: Success;
-  readonly lastFull?: Success;
-  readonly lastVerification?: Success;
+  ended: s.list(s.object({ id: jobId, failure: v.nullable(s.text) })),
+  lastBackup: s.optional(successSchema),
+  lastFull: s.optional(successSchema),
+  lastVerification: s.optional(successSchema),
   /** At most one for backups and one for verifications. A success removes it. */
-  readonly failures: readonly JobFailure[];
+  failures: s.list(jobFailureSchema),
   /** Null if nothing can be restored; absent until that is known. */
-  readonly range?: Range | null;
-}
-
-export type BackupCommand =
-  | { readonly type: "setRepository"; readonly repository: RepositorySettings | null }
-  | { readonly type: "startBackupJob"; readonly job: JobRequest }
-  /** `token` is that of the primary which has taken a backup. */
-  | { readonly type: "finishBackupJob"; readonly id: number; readonly token: Token | null; readonly result: JobResult }
-  | { readonly type: "failBackupJob"; readonly id: number; readonly message: string; readonly isCanceled: boolean }
-  /** `after` is the last backup that the primary knew of when it looked. */
-  | { readonly type: "recordBackupRange"; readonly token: Token; readonly after: string; readonly range: Range | null };
-
-const token = c.object<Token>({ term: c.integer(0), index: c.integer(0) });
-const jobId = c.integer(1);
-const requestFields = {
-  id: jobId,
-  kind: c.oneOf(...jobKinds),
-  node: c.nullable(c.integer(1)),
-  directory: c.optional(c.name),
-};
-const resultFields = { label: c.name, kind: c.oneOf(...backupKinds), bytes: c.integer(0), text: c.text };
-const range = c.nullable(c.object<Range>({ fromMs: c.millis, untilMs: c.millis }));
-const success = c.optional(
-  c.object<Success>({
-    ...resultFields,
-    requestedAtMs: c.millis,
-    atMs: c.millis,
-    node: c.text,
-    branch: c.name,
-    token: c.nullable(token),
-  }),
-);
-
-export const backupCommandFields = {
-  setRepository: { repository: c.nullable(checkRepositorySettings) },
-  startBackupJob: { job: c.object<JobRequest>(requestFields) },
-  finishBackupJob: { id: jobId, token: c.nullable(token), result: c.object<JobResult>(resultFields) },
-  failBackupJob: { id: jobId, message: c.text, isCanceled: c.boolean },
-  recordBackupRange: { token, after: c.text, range },
-};
-
-export const checkBackupState = c.object<BackupState>({
-  repository: c.nullable(checkRepositorySettings),
-  version: c.integer(0),
-  jobs: c.integer(0),
-  job: c.optional(c.object<Job>({ ...requestFields, index: c.integer(0), requestedAtMs: c.millis })),
-  ended: c.list(c.object<BackupState["ended"][number]>({ id: jobId, failure: c.nullable(c.text) })),
-  lastBackup: success,
-  lastFull: success,
-  lastVerification: success,
-  failures: c.list(
-    c.object<JobFailure>({ kind: c.oneOf(...jobKinds), atMs: c.millis, message: c.text, retryAtMs: c.millis }),
-  ),
-  range: c.optional(range),
+  range: s.optional(v.nullable(rangeSchema)),
 });
+export type BackupState = s.Infer<typeof backupStateSchema>;
+
+export const backupEntries = {
+  setRepository: { repository: v.nullable(repositorySettingsSchema) },
+  startBackupJob: { job: jobRequestSchema },
+  /** `token` is that of the primary which has taken a backup. */
+  finishBackupJob: { id: jobId, token: v.nullable(s.token), result: jobResultSchema },
+  failBackupJob: { id: jobId, message: s.text, isCanceled: v.boolean() },
+  /** `after` is the last backup that the primary knew of when it looked. */
+  recordBackupRange: { token: s.token, after: s.text, range: v.nullable(rangeSchema) },
+};
+export type BackupCommand = EntryOf<typeof backupEntries>;
 
 export function describeJob(kind: JobKind): string {
   return { full: "full backup", diff: "differential backup", incr: "incremental backup", verify: "verification" }[kind];

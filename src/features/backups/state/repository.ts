@@ -1,14 +1,15 @@
 /** Where the backups are kept. This is apart from the cluster configuration, which is shown and has a history. */
-import * as c from "../../../control/values/check.js";
+import * as s from "../../../control/values/schema.js";
 import { BackupError } from "./errors.js";
 
-export interface RepositorySettings {
+export const repositorySettingsSchema = s.object({
   /** A path or a URL, for display. */
-  readonly location: string;
-  readonly stanza: string;
+  location: s.name,
+  stanza: s.name,
   /** pgBackRest's options by name. They may contain secrets. */
-  readonly options: Readonly<Record<string, string>>;
-}
+  options: s.record(s.text),
+});
+export type RepositorySettings = s.Infer<typeof repositorySettingsSchema>;
 
 /** pg_replica sets these, or they would break its guarantees. pgBackRest still accepts their former names. */
 const reservedOptions: ReadonlyArray<readonly [RegExp, string]> = [
@@ -51,9 +52,3 @@ export function requireValidSettings({ stanza, options }: RepositorySettings): v
   const problem = problems.find((problem) => problem !== null);
   if (problem !== undefined) throw new BackupError("bad-repository", problem);
 }
-
-export const checkRepositorySettings = c.object<RepositorySettings>({
-  location: c.name,
-  stanza: c.name,
-  options: c.record(c.text),
-});

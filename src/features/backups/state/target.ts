@@ -1,20 +1,30 @@
 /** The point to which a database is restored, as the operator writes it. */
 
-import * as c from "../../../control/values/check.js";
+import * as v from "valibot";
 import { formatLsn, parseLsn } from "../../../control/values/lsn.js";
-import type { Millis } from "../../../raft/types.js";
+import * as s from "../../../control/values/schema.js";
 import { BackupError } from "./errors.js";
 import { formatTime } from "./time.js";
 import { looksLikeTime, readTime } from "./written-time.js";
 
-export type RestoreTarget =
-  | { readonly kind: "latest" }
+const stops = [
+  s.object({ kind: v.literal("latest") }),
   /** `time` is in UTC and keeps the microseconds, which `atMs` lacks. */
-  | { readonly kind: "time"; readonly time: string; readonly atMs: Millis }
-  | { readonly kind: "lsn"; readonly lsn: string }
+  s.object({ kind: v.literal("time"), time: s.name, atMs: s.millis }),
+  s.object({ kind: v.literal("lsn"), lsn: s.name }),
+] as const;
+
+/** Where recovery stops. A restore point or a backup has been replaced by its position. */
+export const stopSchema = s.variant("kind", stops);
+export type Stop = s.Infer<typeof stopSchema>;
+
+export const targetSchema = s.variant("kind", [
+  ...stops,
   /** The end of that backup. */
-  | { readonly kind: "backup"; readonly label: string }
-  | { readonly kind: "name"; readonly name: string };
+  s.object({ kind: v.literal("backup"), label: s.name }),
+  s.object({ kind: v.literal("name"), name: s.name }),
+]);
+export type RestoreTarget = s.Infer<typeof targetSchema>;
 
 /** What the operator asks of a restore. */
 export interface Wish {
@@ -31,16 +41,6 @@ export type WishFlags = Omit<Wish, "target"> & { readonly to?: string | undefine
 export function parseWish({ to = "latest", timeline, backup }: WishFlags): Wish {
   return { target: parseTarget(to), timeline, backup };
 }
-
-type TargetOf<K> = Extract<RestoreTarget, { kind: K }>;
-
-export const checkTarget = c.tagged<RestoreTarget>("kind", {
-  latest: c.object<TargetOf<"latest">>({ kind: c.oneOf("latest") }),
-  time: c.object<TargetOf<"time">>({ kind: c.oneOf("time"), time: c.name, atMs: c.millis }),
-  lsn: c.object<TargetOf<"lsn">>({ kind: c.oneOf("lsn"), lsn: c.name }),
-  backup: c.object<TargetOf<"backup">>({ kind: c.oneOf("backup"), label: c.name }),
-  name: c.object<TargetOf<"name">>({ kind: c.oneOf("name"), name: c.name }),
-});
 
 const maxNameBytes = 63;
 

@@ -1,12 +1,16 @@
 /** Joins poolers to the replicated state. */
 
+import * as v from "valibot";
 import type { StateFeature } from "../../../control/features.js";
-import * as c from "../../../control/values/check.js";
+import type { EntryOf } from "../../../control/state/entries.js";
+import * as s from "../../../control/values/schema.js";
 import { setPoolerKey } from "./keys.js";
+
+const keyFields = { digest: s.name, valid: v.boolean() };
 
 declare module "../../../control/state/entries.js" {
   interface Entries {
-    readonly pooler: { readonly type: "poolerKey"; readonly digest: string; readonly valid: boolean };
+    readonly pooler: EntryOf<{ poolerKey: typeof keyFields }>;
   }
 }
 
@@ -29,8 +33,8 @@ declare module "../../../control/view/node-view.js" {
 }
 
 export const poolerState: StateFeature = {
-  entries: { poolerKey: { fields: { digest: c.name, valid: c.boolean }, apply: setPoolerKey } },
-  field: { name: "poolerKeys", after: "limitsLagByTime", check: c.list(c.name) },
+  entries: { poolerKey: { fields: keyFields, apply: setPoolerKey } },
+  field: { name: "poolerKeys", after: "limitsLagByTime", schema: s.list(s.name) },
   afterForceQuorum(state, revokesKeys) {
     const { poolerKeys: _, ...withoutKeys } = state;
     return revokesKeys ? withoutKeys : state;

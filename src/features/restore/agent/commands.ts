@@ -12,7 +12,7 @@ import type { Failure } from "../../../control/state/operations/record.js";
 import { parseConninfo } from "../../../postgres/client/conninfo.js";
 import type { LocalServer } from "../../../postgres/types.js";
 import type { RestorePlan } from "../../backups/state/plan.js";
-import { checkTarget, type RestoreTarget } from "../../backups/state/target.js";
+import { targetSchema } from "../../backups/state/target.js";
 import { poolerRoleName } from "../../proxy/state/keys.js";
 import type { OwnRole, PlanRestore } from "../tasks/types.js";
 
@@ -29,7 +29,7 @@ export const planRestore = command({
   args: v.object({
     node: nodeArg,
     id: v.string(),
-    target: v.custom<RestoreTarget>((value) => isTarget(value)),
+    target: targetSchema,
     timeline: v.optional(v.pipe(v.number(), v.safeInteger(), v.minValue(1))),
     backup: v.optional(v.string()),
     overwrites: v.optional(v.boolean()),
@@ -50,15 +50,6 @@ export const planRestore = command({
     return (await search.ask(id, start)) ?? null;
   },
 });
-
-function isTarget(value: unknown): boolean {
-  try {
-    checkTarget(value, "");
-    return true;
-  } catch {
-    return false;
-  }
-}
 
 export interface WithServer extends Pick<NodeContext, "config"> {
   readonly server: Pick<LocalServer, "inspect">;

@@ -1,32 +1,33 @@
 /** The plan of a restore of the whole cluster. */
 
+import * as v from "valibot";
 import {
-  type BasePlan,
   type BaseStep,
   type Definition,
   phrase,
   plainStep,
   planFields,
 } from "../../../control/state/operations/definition.js";
-import * as c from "../../../control/values/check.js";
-import { checkRestorePlan, describePlan, type RestorePlan } from "../../backups/state/plan.js";
+import * as s from "../../../control/values/schema.js";
+import { describePlan, restorePlanSchema } from "../../backups/state/plan.js";
 
 const actions = ["check", "stage", "stop", "archive", "commit", "open"] as const;
 
 export type RestoreStep = BaseStep & { readonly action: (typeof actions)[number] };
 
-export interface ClusterRestorePlan extends BasePlan<RestoreStep> {
-  readonly kind: "restore";
+const planSchema = s.object({
+  ...planFields("restore", plainStep(...actions)),
   /** Restores the data, and becomes the primary. */
-  readonly node: string;
+  node: phrase,
   /** Null if the cluster had none. */
-  readonly primary: string | null;
-  readonly source: RestorePlan;
+  primary: v.nullable(phrase),
+  source: restorePlanSchema,
   /** The operator was told that no commit will be discarded. */
-  readonly keepsAllCommits?: boolean;
+  keepsAllCommits: s.optional(v.boolean()),
   /** `node` is a standby, whose data the operator has given up to make room. */
-  readonly overwrites?: boolean;
-}
+  overwrites: s.optional(v.boolean()),
+});
+export type ClusterRestorePlan = s.Infer<typeof planSchema>;
 
 declare module "../../../control/state/operations/kinds.js" {
   interface Plans {
@@ -36,14 +37,7 @@ declare module "../../../control/state/operations/kinds.js" {
 
 export const restore: Definition<ClusterRestorePlan> = {
   title: "restore",
-  checkPlan: c.object<ClusterRestorePlan>({
-    ...planFields("restore", plainStep(...actions)),
-    node: phrase,
-    primary: c.nullable(phrase),
-    source: checkRestorePlan,
-    keepsAllCommits: c.optional(c.boolean),
-    overwrites: c.optional(c.boolean),
-  }),
+  planSchema,
   rollsBack: true,
   pointOfNoReturn: "commit",
   // If the only copy is lost, the operator must be able to restore again.

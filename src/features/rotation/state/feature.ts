@@ -1,14 +1,12 @@
 /** Joins rotations to the replicated state. */
 
 import type { StateFeature } from "../../../control/features.js";
-import { checkStepId } from "../../../control/state/operations/record.js";
 import { accept } from "../../../control/state/outcome.js";
-import * as c from "../../../control/values/check.js";
 import { afterRemoval, dismissRotation, rotationProgress, withNodeEnrolled, withRemovedNode } from "./apply.js";
 import { credentialFindings } from "./findings.js";
 import { rotation } from "./operation.js";
 import type { CredentialCommand, CredentialRecord } from "./record.js";
-import { checkCredentialRecord } from "./record.js";
+import { credentialEntries, credentialRecordSchema } from "./record.js";
 
 declare module "../../../control/state/entries.js" {
   interface Entries {
@@ -31,13 +29,13 @@ declare module "../../../control/view/node-view.js" {
 export const rotationState: StateFeature = {
   entries: {
     exposeCredentials: {
-      fields: { id: c.integer(1), name: c.name },
+      fields: credentialEntries.exposeCredentials,
       apply: (state, command) => accept(withRemovedNode(state, command)),
     },
-    rotationProgress: { fields: { step: checkStepId }, apply: rotationProgress },
-    dismissRotation: { fields: { requestedBy: c.text }, apply: dismissRotation },
+    rotationProgress: { fields: credentialEntries.rotationProgress, apply: rotationProgress },
+    dismissRotation: { fields: credentialEntries.dismissRotation, apply: dismissRotation },
   },
-  field: { name: "credentials", after: "operations", check: checkCredentialRecord, alsoChanges: ["joinTokens"] },
+  field: { name: "credentials", after: "operations", schema: credentialRecordSchema, alsoChanges: ["joinTokens"] },
   operations: { rotation },
   afterEntry(before, command, applied) {
     if (command.type === "removeMember") return afterRemoval(before, command, applied);

@@ -1,52 +1,42 @@
 /** The plan of a rotation of the credentials (docs/internals/rotation.md). */
 
+import * as v from "valibot";
 import {
-  type BasePlan,
-  type BaseStep,
   type Definition,
   phrase,
   plainStep,
   planFields,
   stepFields,
 } from "../../../control/state/operations/definition.js";
-import * as c from "../../../control/values/check.js";
-import { type Credential, credentials } from "./names.js";
+import * as s from "../../../control/values/schema.js";
+import { credentials } from "./names.js";
 
-const credentialActions = ["suspend", "share", "confirm", "use", "drop"] as const;
-
-type CredentialStep = BaseStep & {
-  readonly action: (typeof credentialActions)[number];
-  readonly credential: Credential;
-};
+const credential = v.picklist(credentials);
 
 /** The steps of `secure`, in order. It is a rotation from the operator's credentials to those that pg_replica manages. */
 export const securingStages = ["share", "accept", "use", "require", "role", "admit", "connect", "finish"] as const;
 export type SecuringStage = (typeof securingStages)[number];
 
-type SecuringStep = BaseStep & { readonly action: "secure"; readonly securing: SecuringStage };
-
 /** Every step concerns all nodes. Its `node` is the source. */
-export type RotationStep = (BaseStep & { readonly action: "restrict" }) | CredentialStep | SecuringStep;
+const stepSchema = s.variant("action", [
+  plainStep("restrict"),
+  s.object({ action: v.picklist(["suspend", "share", "confirm", "use", "drop"]), ...stepFields, credential }),
+  s.object({ action: v.literal("secure"), ...stepFields, securing: v.picklist(securingStages) }),
+]);
+export type RotationStep = s.Infer<typeof stepSchema>;
 
-export interface RotationPlan extends BasePlan<RotationStep> {
-  readonly kind: "rotation";
-  readonly credentials: readonly Credential[];
+const planSchema = s.object({
+  ...planFields("rotation", stepSchema),
+  credentials: s.list(credential),
   /** The members that take part, with the digests of their public keys, which `secure` does not use. */
-  readonly nodes: ReadonlyArray<{ readonly name: string; readonly key: string }>;
-  readonly skipped: readonly string[];
+  nodes: s.list(s.object({ name: phrase, key: phrase })),
+  skipped: s.list(phrase),
   /** The data node that generates the new credentials. */
-  readonly source: string;
+  source: phrase,
   /** The roles that get a new password: the replication role, and perhaps the superuser. */
-  readonly roles: readonly string[];
-}
-
-const credential = c.oneOf(...credentials);
-const credentialStep = c.object<CredentialStep>({ action: c.oneOf(...credentialActions), ...stepFields, credential });
-const step = c.tagged<RotationStep>("action", {
-  restrict: plainStep("restrict"),
-  secure: c.object<SecuringStep>({ action: c.oneOf("secure"), ...stepFields, securing: c.oneOf(...securingStages) }),
-  ...Object.fromEntries(credentialActions.map((action) => [action, credentialStep])),
+  roles: s.list(phrase),
 });
+export type RotationPlan = s.Infer<typeof planSchema>;
 
 declare module "../../../control/state/operations/kinds.js" {
   interface Plans {
@@ -56,14 +46,7 @@ declare module "../../../control/state/operations/kinds.js" {
 
 export const rotation: Definition<RotationPlan> = {
   title: "credential rotation",
-  checkPlan: c.object<RotationPlan>({
-    ...planFields("rotation", step),
-    credentials: c.list(credential),
-    nodes: c.list(c.object<RotationPlan["nodes"][number]>({ name: phrase, key: phrase })),
-    skipped: c.list(phrase),
-    source: phrase,
-    roles: c.list(phrase),
-  }),
+  planSchema,
   lengthy: ["confirm"],
   toleratesRestarts: true,
   refusesJoins: "no node can join during a rotation of the credentials",

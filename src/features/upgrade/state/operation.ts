@@ -1,17 +1,15 @@
 /** The plan of a major upgrade (docs/internals/major-upgrade.md). */
 
+import * as v from "valibot";
 import {
-  type BasePlan,
   type BaseStep,
-  checkDrain,
   type Definition,
-  type PlannedDrain,
   phrase,
   plainStep,
   planFields,
+  plannedDrainSchema,
 } from "../../../control/state/operations/definition.js";
-import * as c from "../../../control/values/check.js";
-import type { Millis } from "../../../raft/types.js";
+import * as s from "../../../control/values/schema.js";
 
 /** From the stop until the planner has statistics, clients wait in their poolers. */
 const pausedActions = ["stop", "convert", "distribute", "commit", "open", "sample"] as const;
@@ -20,23 +18,24 @@ const actions = ["prepare", ...pausedActions, ...choreActions] as const;
 
 export type UpgradeStep = BaseStep & { readonly action: (typeof actions)[number] };
 
-export interface UpgradePlan extends BasePlan<UpgradeStep> {
-  readonly kind: "majorUpgrade";
-  readonly from: number;
-  readonly to: number;
+const planSchema = s.object({
+  ...planFields("majorUpgrade", plainStep(...actions)),
+  from: s.integer(1),
+  to: s.integer(1),
   /** The first place in which each node looks for the new binaries. */
-  readonly bindir?: string;
-  readonly primary: string;
+  bindir: s.optional(phrase),
+  primary: phrase,
   /** The standbys to upgrade in place. All others are cloned again. */
-  readonly standbys: readonly string[];
+  standbys: s.list(phrase),
   /** If one of them fails, roll back instead of cloning it again. */
-  readonly needsAllStandbys?: boolean;
+  needsAllStandbys: s.optional(v.boolean()),
   /** The replication slots whose loss the operator has accepted. */
-  readonly droppedSlots: readonly string[];
+  droppedSlots: s.list(phrase),
   /** How long the servers may be down before the upgrade is rolled back. */
-  readonly pauseLimitMs: Millis;
-  readonly drain?: PlannedDrain;
-}
+  pauseLimitMs: v.pipe(s.integer(1), v.maxValue(86_400_000, "at most a day")),
+  drain: s.optional(plannedDrainSchema),
+});
+export type UpgradePlan = s.Infer<typeof planSchema>;
 
 declare module "../../../control/state/operations/kinds.js" {
   interface Plans {
@@ -46,18 +45,7 @@ declare module "../../../control/state/operations/kinds.js" {
 
 export const majorUpgrade: Definition<UpgradePlan> = {
   title: "major upgrade",
-  checkPlan: c.object<UpgradePlan>({
-    ...planFields("majorUpgrade", plainStep(...actions)),
-    from: c.integer(1),
-    to: c.integer(1),
-    bindir: c.optional(phrase),
-    primary: phrase,
-    standbys: c.list(phrase),
-    needsAllStandbys: c.optional(c.boolean),
-    droppedSlots: c.list(phrase),
-    pauseLimitMs: c.where(c.integer(1), (ms) => ms <= 86_400_000, "at most a day"),
-    drain: c.optional(checkDrain),
-  }),
+  planSchema,
   rollsBack: true,
   pointOfNoReturn: "commit",
   stagesData: true,

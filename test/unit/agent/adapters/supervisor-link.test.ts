@@ -8,6 +8,7 @@ import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import * as v from "valibot";
 import { configSchema } from "../../../../src/agent/adapters/supervisor-link.js";
+import { describeError } from "../../../../src/control/errors.js";
 import { tagNames } from "../../../../src/control/state/tags.js";
 import { waitFor } from "../../../harness/wait.js";
 import { tags } from "../../control/fixtures.js";
@@ -84,5 +85,8 @@ test("the library's tags are checked and gain the implied ones, and a newer libr
   const received = (given: object) => v.parse(configSchema.entries.tags, { ...tags, ...given });
   const known = { novote: true, site: "east", custom: { rack: "r1" } };
   assert.deepEqual(received({ ...known, newer: true }), { ...tags, ...known, nofailover: true });
-  assert.throws(() => received({ nosync: "yes" }), /nosync: expected true or false/);
+  assert.throws(
+    () => received({ nosync: "yes" }),
+    (error) => describeError(error) === 'field "nosync" is missing or invalid',
+  );
 });

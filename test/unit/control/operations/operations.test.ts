@@ -5,7 +5,8 @@ import { forceQuorum } from "../../../../src/control/membership/force-quorum.js"
 import { conflictOf } from "../../../../src/control/operations/conflict.js";
 import { operationFindings, operationsView } from "../../../../src/control/operations/view.js";
 import type { CommandBody } from "../../../../src/control/state/entries.js";
-import { checkPlan, type Plan } from "../../../../src/control/state/operations/record.js";
+import { type Plan, planSchema } from "../../../../src/control/state/operations/record.js";
+import { parse } from "../../../../src/control/values/schema.js";
 import { operationBody } from "../../../../src/http/operation-body.js";
 import { type Cluster, steadyCluster } from "../fixtures.js";
 
@@ -148,13 +149,13 @@ test("doctor warns of a failure until it is dismissed or superseded, and of an o
 test("a plan is refused if it is too long, waits too long or has control characters", () => {
   const [step] = plan.steps;
   for (const [change, expected] of [
-    [{ steps: [{ ...step, text: "x".repeat(501) }] }, /steps\[0\]\.text: expected one line/],
+    [{ steps: [{ ...step, text: "x".repeat(501) }] }, /steps\.0\.text: expected one line/],
     [{ steps: [{ ...step, text: "\u001b[2J" }] }, /expected one line/],
     [{ steps: Array(257).fill(step) }, /at most 256 steps/],
     [{ timeoutMs: 3_600_001 }, /at most an hour/],
     [{ drain: { timeoutMs: 3_600_001, force: false } }, /at most an hour/],
   ] as const) {
-    assert.throws(() => checkPlan({ ...plan, ...change }, "plan"), expected);
+    assert.throws(() => parse(planSchema, { ...plan, ...change }, "plan"), expected);
   }
-  assert.equal(checkPlan({ ...plan, timeoutMs: 3_600_000 }, "plan").timeoutMs, 3_600_000);
+  assert.equal(parse(planSchema, { ...plan, timeoutMs: 3_600_000 }, "plan").timeoutMs, 3_600_000);
 });
