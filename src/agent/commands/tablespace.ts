@@ -59,7 +59,7 @@ async function requireUsable(context: CommandContext, location: string, { host }
   }
 }
 
-/** A member that does not reply, or whose version lacks this check, does not block the command. */
+/** A member that does not reply does not block the command. */
 async function ask(context: CommandContext, member: Member, args: Args): Promise<Answer> {
   const answer = await context.askMember(member, "lookAtSpace", args).catch(() => null);
   const parsed = v.safeParse(answerSchema, answer);

@@ -45,7 +45,9 @@ export async function decide(node: LocalNode, isForced: boolean): Promise<Decisi
   const target = isWitness ? { socket: localSocketPath(stateDir, node.raftPort) } : { pgdata };
   // Ignore the agent of a stopped server. It outlives the server only briefly, and might exit during the removal.
   const agent = isWitness || isServerRunning(pgdata) ? await findAgent(target).catch(() => null) : null;
-  const view = agent && (await readInformedView(agent).catch(() => null));
+  const unlessRefused = (error: unknown) =>
+    isForced || exitCodeOf(error) !== exitCodes.refused ? null : Promise.reject(error);
+  const view = agent && (await readInformedView(agent).catch(unlessRefused));
   const login = node.advertiseDsn;
   const upstream = (view && upstreamOf(node, view)) ?? recorded?.upstream ?? null;
   const readOnly = { role: isWitness ? "witness" : "standby", upstream, login } as const;

@@ -444,9 +444,6 @@ function checkSystem(systemIdentifier: string, info: ClusterInfo, dsn: string): 
 
 type NewNode = TargetOptions & { readonly pgdata: string; readonly nodeId: string; readonly from: string };
 
-/** These clusters cannot have replicated any parameter or rule. */
-const withoutConfig = ["old-member", "not-authenticated"];
-
 /**
  * Gives the clone its part of the cluster configuration, so that it needs no restart after its first start.
  * A failure does not waste the clone, because the node's agent installs the configuration too.
@@ -461,7 +458,8 @@ async function configureNewNode(node: NewNode, bindir: string, terminal: Termina
       nodeConfig(document, nodeId),
     );
   } catch (error) {
-    if (error instanceof CliError && withoutConfig.includes(error.code)) return;
+    // A cluster without a secret cannot have replicated any parameter or rule.
+    if (error instanceof CliError && error.code === "not-authenticated") return;
     terminal.note(
       `warning: the cluster configuration will be installed after the first start: ${describeError(error)}`,
     );

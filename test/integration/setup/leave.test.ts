@@ -105,7 +105,8 @@ withMachines("coming and going", () => {
 
     test("the witness and the standby leave, and the primary goes on committing", async () => {
       await w.run("pg_replica leave --yes; test ! -e /var/lib/pg_replica; test ! -e /var/lib/pg_replica-witness");
-      assert.doesNotMatch(await b.run("pg_replica leave --yes"), /warning/);
+      const warnings = (await b.run("pg_replica leave --yes")).match(/warning[^,\n]*/g);
+      assert.deepEqual(warnings, ["warning: new commits will have a single copy"]);
       assert.match(await b.run("pg_lsclusters -h"), new RegExp(`^${major} pg_replica 5432 online,recovery`));
       await a.sql("INSERT INTO t VALUES (1)");
       await b.waitForRows("TABLE t", "1");

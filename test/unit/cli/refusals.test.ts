@@ -244,3 +244,10 @@ test("leave tells a failed election from missing members", async () => {
   lastSeenMs = 100;
   await assert.rejects(decide(witness, false), { message: /no Raft leader/, hint: /^Wait for/ });
 });
+
+test("leave passes on the refusal of an old agent, unless it is forced", async () => {
+  agent = await startFakeAgent(() => primaryView({ version: "0.8.0" }), ".s.pg_replica.7400");
+  const witness = { isWitness: true, nodeId: "a", stateDir: agent.directory, raftPort: 7400 } as never;
+  await assert.rejects(decide(witness, false), { code: "old-member" });
+  assert.equal((await decide(witness, true)).departure.role, "witness");
+});

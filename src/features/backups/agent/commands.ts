@@ -20,7 +20,7 @@ export interface BackupCommandNode {
 const line = v.pipe(v.string(), v.regex(/^\P{Cc}{1,1000}$/u));
 const settings = v.object({ location: line, stanza: v.string(), options: v.record(v.string(), v.string()) });
 /** See `askWithTicket`. */
-const ticket = v.optional(line);
+const ticket = line;
 const listing = v.object({ backups: v.array(v.object({})), recoverable: v.array(v.object({})) });
 
 export const inspectArchiving = command({
@@ -161,13 +161,12 @@ function requireValid(given: RepositorySettings): void {
   }
 }
 
-/** A request with a ticket is answered with "in-progress" while its work goes on, and the caller then repeats it. */
+/** A request is answered with "in-progress" while its work goes on, and the caller then repeats it with the same ticket. */
 async function askWithTicket<T>(
   node: BackupCommandNode,
-  key: string | undefined,
+  key: string,
   query: (queries: BackupQueries) => Promise<T>,
 ): Promise<T> {
-  if (key === undefined) return ask(node, query);
   const answer = await node.requests.ask(key, async () => ({ value: await ask(node, query) }));
   if (answer === undefined) throw new CommandError("in-progress", "the repository is still being read");
   return answer.value as T;

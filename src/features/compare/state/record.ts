@@ -15,7 +15,7 @@ export interface Subject {
   readonly table: string | null;
   /** True in a record if nothing was found to differ, but the node's base backup may have had the database wrong. */
   readonly isDoubt?: boolean;
-  /** The OID of a doubtful database, which outlasts a change of its name. Releases before 0.9.0 did not record it. */
+  /** The OID of a doubtful database, which outlasts a change of its name. A stored record may lack it. */
   readonly oid?: number;
 }
 

@@ -21,10 +21,11 @@ test("only a cluster with a secret or certificates runs pgBackRest with a caller
   let probes = 0;
   const backupAccess = { queries: { probe: async () => void probes++ } } as unknown as BackupAccess;
   const settings = { location: "/backups", stanza: "main", options: { "repo1-path": "/backups" } };
-  const args = { node: "a", settings, creates: true, expects: null, writes: "word" };
+  const args = { node: "a", settings, creates: true, expects: null, writes: "word", ticket: "one" };
   const probe = async (hasSecret: boolean) =>
     probeRepository.run({} as CommandContext, args, {
       backupAccess,
+      requests: new LongPoll(new SteppedClock(), { waitMs: 3000, keptMs: 60_000 }),
       network: { isAuthenticated: () => hasSecret },
     } as BackupCommandNode);
   await assert.rejects(probe(false), { code: "not-authenticated" });
