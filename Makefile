@@ -38,6 +38,8 @@ all: extension agent
 install: install-extension install-move-functions install-agent $(if $(NODE_RUNTIME),install-runtime)
 # Commands only start more slowly without this cache, which belongs to the Node.js that runs them.
 	$(if $(DESTDIR),,"$(BINDIR)/pg_replica" --write-code-cache >/dev/null 2>&1 || true)
+# A proxy's units may run commands of an earlier release.
+	-$(if $(DESTDIR),,"$(BINDIR)/pg_replica" proxy migrate)
 endif
 
 extension:
@@ -100,6 +102,7 @@ install-standalone: install-extension install-move-functions
 	  echo "$(STANDALONE) does not exist: run \"npm ci && make standalone\" first" >&2; exit 1; fi
 	install -d "$(DESTDIR)$(BINDIR)"
 	install -m 755 "$(STANDALONE)" "$(DESTDIR)$(BINDIR)/pg_replica"
+	-$(if $(DESTDIR),,"$(BINDIR)/pg_replica" proxy migrate)
 
 uninstall:
 	$(EXTENSION_MAKE) uninstall DESTDIR="$(DESTDIR)"

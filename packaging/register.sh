@@ -28,6 +28,8 @@ add() {
     --slave /usr/share/fish/vendor_completions.d/pg_replica.fish pg_replica.fish "$share/completion.fish"
   # Commands only start more slowly without this cache.
   "$bindir/pg_replica" --write-code-cache || true
+  # A proxy's units may run commands of an earlier release.
+  "$bindir/pg_replica" proxy migrate || echo "Run \"pg_replica proxy setup\" to repair the proxies' units." >&2
   # The units are copies, because "systemctl enable" would resolve a link and bind the service to this package.
   for unit in $units; do
     if [ -e "$unit_dir/$unit" ] && ! provides_unit "$unit"; then continue; fi

@@ -75,7 +75,7 @@ services:
   pooler:
     <<: *common
     hostname: pooler
-    command: [pooler, --proxies, --client-rules]
+    command: [proxy, "--bind=*"]
     environment: *cluster
     ports: ["127.0.0.1:${PRIMARY_PORT:-5000}:5000", "127.0.0.1:${READ_PORT:-5001}:5001", "127.0.0.1:6432:6432"]
 

@@ -126,7 +126,7 @@ case $1 in
     for argument; do
       case $argument in -\? | --help | -V | --version | --describe-config) exec "$@" ;; esac
     done ;;
-  proxy) shift; set -- pooler --proxies --client-rules --bind=127.0.0.1 "$@" ;;
+  proxy) shift; set -- pooler --proxies --bind=127.0.0.1 "$@" ;;
   pooler | witness) ;;
   *) exec "$@" ;;
 esac

@@ -5,15 +5,15 @@ directory=/var/run/postgresql/pooler
 credentials=/var/run/postgresql/credentials
 
 if [ -L "$credentials" ]; then
-  echo "error: a node uses /var/run/postgresql; give the pooler a directory of its own" >&2
+  echo "error: a node uses /var/run/postgresql; give the proxy a directory of its own" >&2
   exit 2
 fi
 
-# Registering the pooler takes a member's credentials, which PgBouncer must not be able to read.
+# Registering the proxy takes a member's credentials, which PgBouncer must not be able to read.
 rm -rf "$directory" "$credentials"
 mkdir -m 700 "$directory" "$credentials"
 trap 'exit 0' TERM INT
-pg_replica pgbouncer container --directory "$directory" "$@" &
+pg_replica proxy container --directory "$directory" "$@" &
 wait $!
 rm -r "$credentials"
 unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_TOKEN PG_REPLICA_PROXY_TOKEN
@@ -25,18 +25,13 @@ unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_TOKEN PG_REPLICA_
 case $(pgbouncer --version) in "PgBouncer 1.1"?.* | "PgBouncer 1.2"[012].*) repeated=INT ;; *) repeated=0 ;; esac
 
 ulimit -Sn 16384 2>/dev/null || true
-follow() { while :; do pg_replica pgbouncer follow --directory "$directory" || sleep 0.2; done; }
+while :; do pg_replica proxy follow --directory "$directory" || sleep 0.2; done &
 haproxy=
-controller=
-if [ -e "$directory/haproxy.cfg" ] || [ -e "$directory/hba.conf" ]; then
-  follow &
-  controller=$!
-fi
 # Until then, PgBouncer would refuse the clients from other hosts.
 while grep -qs '^# The rules have not arrived' "$directory/hba.conf"; do sleep 0.2; done
 if [ -e "$directory/haproxy.cfg" ]; then
-  # Probes check PgBouncer, so it starts last, when HAProxy admits its clients. Nodes before 0.6.0 send no rules.
-  for _ in {1..150}; do grep -qs '^# The rules have not arrived' "$directory"/*.map || break; sleep 0.2; done
+  # Probes check PgBouncer, so it starts last, when HAProxy admits its clients.
+  while grep -qs '^# The rules have not arrived' "$directory"/*.map; do sleep 0.2; done
   haproxy -W -S "$directory/master,mode,600" -p "$directory/haproxy.pid" -f "$directory/haproxy.cfg" &
   haproxy=$!
   until [ -S "$directory/worker" ]; do
@@ -47,5 +42,4 @@ fi
 pgbouncer "$directory/pgbouncer.ini" &
 pooler=$!
 trap 'signal=INT; while kill -$signal $pooler 2>/dev/null; do signal=$repeated; sleep 0.2; done; exit 0' TERM INT
-[ -n "$controller" ] || follow &
 wait -n $pooler ${haproxy:+"$haproxy"}

@@ -1,4 +1,4 @@
-// A generated PgBouncer, its controller and optionally HAProxy, started with the commands of their systemd units.
+// HAProxy, PgBouncer and their controller from `proxy setup`, started with the commands of their systemd units.
 
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
@@ -25,50 +25,56 @@ export class TestPooler {
   readonly #running = new Map<Part, ChildProcess>();
   /** Stays open, because the watchdog can still log after the directory has been deleted. */
   readonly #logFile: number;
-  /** What both processes have logged. */
+  /** What the processes have logged. */
   log = "";
+  /** If false, `ensureRunning` tries the primary address instead of the pooled one. */
+  #awaitsPool = false;
 
   private constructor(
     readonly cluster: DemoCluster,
     readonly port: number,
     /** Replaces the PgBouncer that the unit names. */
     readonly program: string | null,
-    /** 0 without HAProxy. */
-    readonly primaryPort = 0,
-    readonly readPort = 0,
-    readonly host = thisHost,
+    readonly primaryPort: number,
+    readonly readPort: number,
+    readonly host: DemoHost,
   ) {
     this.directory = join(cluster.directory, `pooler${port}`);
     this.#logFile = openSync(`${this.directory}.log`, "a");
     trackLog(`${this.directory}.log`);
   }
 
+  /** Also pools the cluster's superuser. */
   static start(cluster: DemoCluster, ...options: string[]): Promise<TestPooler> {
     return TestPooler.startProgram(cluster, null, ...options);
   }
 
-  static async startProgram(cluster: DemoCluster, program: string | null, ...options: string[]): Promise<TestPooler> {
-    const [port = 0] = await freePorts(1);
-    const pooler = new TestPooler(cluster, port, program);
-    const flags = ["--directory", pooler.directory, "--user", cluster.user, "--port", String(port), ...options];
-    return TestPooler.#generate(pooler, "pgbouncer", ...flags);
+  static startProgram(cluster: DemoCluster, program: string | null, ...options: string[]): Promise<TestPooler> {
+    return TestPooler.#setUp(cluster, thisHost, program, ["--user", cluster.user, ...options], true);
   }
 
-  /** All three addresses. The pooled one serves a superuser only if `options` name it with --user. */
+  /** The pooled address serves a superuser only if `options` name it with --user. */
   static startProxies(cluster: DemoCluster, ...options: string[]): Promise<TestPooler> {
     return TestPooler.startProxiesOn(cluster, thisHost, ...options);
   }
 
-  static async startProxiesOn(cluster: DemoCluster, host: DemoHost, ...options: string[]): Promise<TestPooler> {
-    const [port = 0, primaryPort, readPort] = await freePorts(3);
-    const pooler = new TestPooler(cluster, port, null, primaryPort, readPort, host);
-    const ports = [`--pooled-port=${port}`, `--primary-port=${primaryPort}`, `--read-port=${readPort}`];
-    const flags = ["--directory", pooler.directory, "--no-start", `--bind=${host.address}`, ...ports, ...options];
-    return TestPooler.#generate(pooler, "proxy", "setup", ...flags);
+  static startProxiesOn(cluster: DemoCluster, host: DemoHost, ...options: string[]): Promise<TestPooler> {
+    return TestPooler.#setUp(cluster, host, null, options, false);
   }
 
-  static async #generate(pooler: TestPooler, ...command: string[]): Promise<TestPooler> {
-    const { cluster } = pooler;
+  static async #setUp(
+    cluster: DemoCluster,
+    host: DemoHost,
+    program: string | null,
+    options: string[],
+    awaitsPool: boolean,
+  ) {
+    const [port = 0, primaryPort = 0, readPort = 0] = await freePorts(3);
+    const pooler = new TestPooler(cluster, port, program, primaryPort, readPort, host);
+    pooler.#awaitsPool = awaitsPool;
+    const ports = [`--pooled-port=${port}`, `--primary-port=${primaryPort}`, `--read-port=${readPort}`];
+    const flags = ["--directory", pooler.directory, "--no-start", `--bind=${host.address}`, ...ports, ...options];
+    const command = ["proxy", "setup", ...flags];
     const { socketPath } = cluster.node((await standing(cluster)).primary);
     // The command runs beside the node, but the units name the program of the proxies' host.
     const { enter: _, ...installation } = pooler.host;
@@ -95,14 +101,13 @@ export class TestPooler {
 
   /** Starts whatever is not running, and waits until the primary knows the pooler and clients reach the primary. */
   async ensureRunning(): Promise<void> {
-    for (const part of ["pgbouncer", "controller"] as const) if (!this.#running.has(part)) this.launch(part);
-    if (this.primaryPort !== 0 && !this.#running.has("haproxy")) this.launch("haproxy");
+    for (const part of ["pgbouncer", "controller", "haproxy"] as const) if (!this.#running.has(part)) this.launch(part);
     const isReady = async () => {
       const primary = await this.cluster.primary();
       const view = await primary?.view();
-      const names = this.primaryPort === 0 ? view?.poolers : view?.proxies?.map(({ name }) => name);
+      const names = view?.proxies?.flatMap(({ name, isConnected }) => (isConnected ? name : []));
       const isKnown = names?.some((name) => name.endsWith(`:${this.port}`));
-      const config = this.primaryPort === 0 ? this.config : this.through(this.primaryPort);
+      const config = this.#awaitsPool ? this.config : this.through(this.primaryPort);
       return (isKnown && (await this.serverPort(config)) === primary?.port) || this.log.slice(-3000);
     };
     await waitFor("the pooler to serve the primary", isReady, 60_000);

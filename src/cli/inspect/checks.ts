@@ -87,7 +87,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   operation: ["operating/operations.md#failures", "The newest operation has not failed or stopped advancing."],
   pooler: [
     "setup/proxies.md#checks",
-    "Each pooler follows the cluster, accepts and makes new connections, and locks no client out. It looks passwords up in the database, instead of keeping copies that can become outdated.",
+    "Each proxy follows the cluster, accepts and makes new connections, and locks no client out. It looks passwords up in the database, instead of keeping copies that can become outdated.",
   ],
   pools: ["setup/planning.md#sizing", "The proxies' pools cannot together take all of `max_connections`."],
   priority: [

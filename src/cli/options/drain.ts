@@ -19,7 +19,7 @@ export function withDrain(command: Command): Command {
     )
     .option(
       "--force",
-      "continue despite a drain timeout, a failed pre_switchover or pooler check, or another collation version",
+      "continue despite a drain timeout, a failed pre_switchover or proxy check, or another collation version",
     );
 }
 

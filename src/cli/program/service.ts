@@ -63,7 +63,7 @@ export function addServiceCommands(program: Command, terminal: Terminal): void {
   )
     .addOption(configFileOption)
     .option("--state-dir <directory>", "state directory (default: pg_replica.state_dir)")
-    .option("--revoke-pooler-keys", "revoke all pooler keys, because this node may have missed a revocation")
+    .option("--revoke-pooler-keys", "revoke all proxy keys, because this node may have missed a revocation")
     .action(async (flags: ForceQuorumFlags) =>
       (await import("../manage/force-quorum.js")).runForceQuorum(flags, terminal),
     );

@@ -83,7 +83,7 @@ const promote: Run = (agent, flags, terminal) =>
     progress: (before, view) => hasNewPrimary(before, view) || (view.waitingFor ?? "no node accepts writes yet"),
     result: (_, view) => `${view.primary} is the primary`,
     remains: (view) => [
-      'Give the applications the URI of this cluster ("pg_replica uri"), or of its poolers ("pg_replica pgbouncer").',
+      'Give the applications the URI of this cluster ("pg_replica uri"), or of its proxies ("pg_replica proxy setup").',
       ...(hasRepository(view)
         ? []
         : ['This cluster has no managed backups. To set them up, run "pg_replica backup setup".']),

@@ -36,9 +36,8 @@ async function startWorkload(primary: Machine): Promise<void> {
     `CREATE ROLE app LOGIN PASSWORD 'app'; CREATE TABLE t (id int PRIMARY KEY); GRANT ALL ON t TO app;
      CREATE FUNCTION put(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN INSERT INTO t VALUES (n); RETURN n; END'`,
   );
-  await primary.run(`cd /; runuser -u postgres -- pg_replica pgbouncer --directory ~postgres/pooler --user app
-    pg_replica config allow 10.77.0.1 --user app --yes
-    cp ~postgres/pooler/*.service /etc/systemd/system; systemctl enable --now pg_replica-pgbouncer-6432`);
+  await primary.run(`pg_replica config allow 10.77.0.1 --user app --yes
+    pg_replica proxy setup --bind 127.0.0.1 --user app`);
   const psql = `/usr/lib/postgresql/${localRelease?.major}/bin/psql -XAtq postgresql://app:app@127.0.0.1:6432/postgres`;
   await waitForOutput(primary, `${psql} -c 'SELECT put(0)'`, /^0$/);
   await primary.run(`echo 'for i in $(seq 100000); do echo "SELECT put($i);"; sleep 0.2; done |
@@ -59,7 +58,7 @@ it("after apt has updated PostgreSQL, all nodes restart in turn without an opera
   const versions = offered.split(/\s+/);
   const [newer, older] = [versions[0], versions.at(-1)];
   if (newer === older) return t.skip(`Debian offers only one version of ${server}`);
-  await template.run(`apt-get install -y --no-install-recommends /packages/*.deb pgbouncer \\
+  await template.run(`apt-get install -y --no-install-recommends /packages/*.deb haproxy pgbouncer \\
       ${packages.map((name) => `${name}=${older}`).join(" ")}
     systemctl disable pgbouncer; apt-get install -y --no-install-recommends --download-only ${packages.join(" ")}`);
   const nodes = await createCluster(template);

@@ -245,12 +245,12 @@ export function testUnderSystemd({ release, adopt, witness, publish }: Scenario)
     await app.powerOff();
     await app.boot("app", networkOfApp);
     await waitForApplication();
-    const [, key] = /pooler key (\w+)/.exec(await app.run("pg_replica proxy setup")) ?? assert.fail();
+    const [, key] = /proxy key (\w+)/.exec(await app.run("pg_replica proxy setup")) ?? assert.fail();
     await app.run("dpkg --purge pg-replica-proxy");
     assert.doesNotMatch(await app.run(`systemctl is-active ${proxyUnits} || true`), /^activ/m);
     assert.doesNotMatch(await app.run(`systemctl is-enabled ${proxyUnits} || true`), /enabled/);
     assert.equal(await app.run("find /usr /etc/alternatives -name '*pg?replica*'"), "");
-    await b.run(`pg_replica pgbouncer revoke ${key}`);
+    await b.run(`pg_replica proxy revoke ${key}`);
   });
 
   it("the package for an application's host leaves the command to a server's package beside it", async () => {

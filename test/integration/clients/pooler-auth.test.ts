@@ -57,8 +57,8 @@ const generate = (...users: string[]) => generateWith("--user", pooler.cluster.u
 
 /** On the standby, which has to ask the primary. */
 async function generateWith(...options: string[]) {
-  const flags = ["--directory", pooler.directory, "--port", `${pooler.port}`, ...options];
-  const ran = await pgReplica(pooler.cluster, "b", "pgbouncer", "generate", ...flags);
+  const flags = ["--directory", pooler.directory, "--no-start", ...options];
+  const ran = await pgReplica(pooler.cluster, "b", "proxy", "setup", ...flags);
   assert.equal(ran.code, 0, ran.err);
   return ran;
 }
@@ -106,6 +106,11 @@ scenario("a new database works, and a client of a missing one gets an error unti
   await idle.end();
 });
 
+scenario("doctor names a proxy that polls without TLS, in a note and not as a finding", async (cluster) => {
+  assert.match((await pgReplica(cluster, "a", "doctor")).out, /Note: Proxy \S+ follows the cluster over plain HTTP/);
+  assert.doesNotMatch(await poolerFindings(), /HTTP/);
+});
+
 /** The findings of the check "pooler". */
 async function poolerFindings(): Promise<string> {
   const { findings } = JSON.parse((await pgReplica(pooler.cluster, "b", "doctor", "--format", "json")).out);
@@ -119,7 +124,7 @@ scenario("doctor and a switchover's checks find the logins that only a new conne
   await client.query("SELECT");
   const dryRun = (...flags: string[]) => pgReplica(cluster, "a", "switchover", "--dry-run", ...flags);
   const expectRefusal = async (cause: RegExp) => {
-    assert.match(await poolerFindings(), new RegExp(`^error: pooler \\S+ ${cause.source}`, "m"));
+    assert.match(await poolerFindings(), new RegExp(`^error: proxy \\S+ ${cause.source}`, "m"));
     const refused = await dryRun();
     assert.equal(refused.code, 2);
     assert.match(refused.err, cause);
@@ -208,7 +213,7 @@ scenario("logins work after CONNECT is revoked from PUBLIC, and the lookup role 
 });
 
 scenario("--all-users serves roles that are created later, unless they have special privileges", async (cluster) => {
-  assert.match((await generateWith("--all-users")).out, /LISTEN.*advisory locks.*\n.*pg_restore.*primary address/);
+  assert.match((await generateWith("--all-users")).out, /LISTEN.*advisory locks.*\n.*pg_restore.*port \d+/);
   await sql("CREATE ROLE root_group SUPERUSER; CREATE ROLE middle NOINHERIT IN ROLE root_group");
   const lookup = await session({ ...direct(cluster), ...lookupLogin() });
   for (const attribute of [
@@ -247,38 +252,43 @@ scenario("a pool does not lend its connections to a role that a new rule rejects
   await generate("app");
 });
 
-scenario("--client-rules admits a client only while a rule matches its own address and its group", async (cluster) => {
-  await pooler.stop();
-  await generate("app", "--client-rules");
-  await pooler.ensureRunning();
-  const getsInFrom = (localAddress: string, database?: string) => {
-    const stream = () => {
-      const socket = new Socket();
-      const open = socket.connect.bind(socket);
-      return Object.assign(socket, { connect: (port: number, host: string) => open({ port, host, localAddress }) });
+scenario(
+  "the pooled address admits a client only while a rule matches its own address and its group",
+  async (cluster) => {
+    await pooler.stop();
+    await generate("app", "--bind=*");
+    await pooler.ensureRunning();
+    const getsInFrom = (localAddress: string, database?: string) => {
+      const stream = () => {
+        const socket = new Socket();
+        const open = socket.connect.bind(socket);
+        return Object.assign(socket, { connect: (port: number, host: string) => open({ port, host, localAddress }) });
+      };
+      return getsIn({ ...pooler.config, stream }, "app", "one", database);
     };
-    return getsIn({ ...pooler.config, stream }, "app", "one", database);
-  };
-  const hba = `${cluster.node("a").pgdata}/pg_hba.conf`;
-  const rules = readFileSync(hba, "utf8");
-  const added =
-    "host all +staff 127.0.1.2/32 md5\nhost samerole all 127.0.1.3/32 md5\nhost /^x /^y all reject\nhost all all 127.0.1.9/24 reject\nhost all app 127.0.0.0/8 md5\n";
-  writeFileSync(hba, added + rules);
-  await sql("SELECT pg_reload_conf()");
-  await waitFor("the primary's rules", () => getsInFrom("127.0.2.1"), 30_000);
-  assert.equal(await getsInFrom("127.0.1.2"), false);
-  await sql("CREATE ROLE staff ROLE app");
-  await waitFor("the group's member to be admitted", () => getsInFrom("127.0.1.2"), 30_000);
-  assert.equal(await getsInFrom("127.0.1.3"), false);
-  await sql("CREATE DATABASE staff");
-  await waitFor("the group's database to be admitted", () => getsInFrom("127.0.1.3", "staff"), 30_000);
-  writeFileSync(hba, rules);
-  await sql("SELECT pg_reload_conf()");
-  // The option would otherwise persist, and each new rule would reload PgBouncer during a later scenario's login.
-  await pooler.stop();
-  await generate("app", "--no-client-rules");
-  await pooler.ensureRunning();
-});
+    const hba = `${cluster.node("a").pgdata}/pg_hba.conf`;
+    const rules = readFileSync(hba, "utf8");
+    const added =
+      "host all +staff 127.0.1.2/32 md5\nhost samerole all 127.0.1.3/32 md5\nhost /^x /^y all reject\nhost all all 127.0.1.9/24 reject\nhost all app 127.0.0.0/8 md5\n";
+    writeFileSync(hba, added + rules);
+    await sql("SELECT pg_reload_conf()");
+    // While it listened on loopback, the proxy admitted all of 127.0.0.0/8.
+  const hasRules = async () => !(await getsInFrom("127.0.1.4")) && (await getsInFrom("127.0.2.1"));
+  await waitFor("the primary's rules", hasRules, 30_000);
+    assert.equal(await getsInFrom("127.0.1.2"), false);
+    await sql("CREATE ROLE staff ROLE app");
+    await waitFor("the group's member to be admitted", () => getsInFrom("127.0.1.2"), 30_000);
+    assert.equal(await getsInFrom("127.0.1.3"), false);
+    await sql("CREATE DATABASE staff");
+    await waitFor("the group's database to be admitted", () => getsInFrom("127.0.1.3", "staff"), 30_000);
+    writeFileSync(hba, rules);
+    await sql("SELECT pg_reload_conf()");
+    // Each new rule would otherwise reload PgBouncer during a later scenario's login.
+    await pooler.stop();
+    await generate("app", "--bind=127.0.0.1");
+    await pooler.ensureRunning();
+  },
+);
 
 scenario("the pooler serves a renewed certificate once its key matches, and keeps its sessions", async () => {
   const [cert, key] = [`${pooler.directory}.crt`, `${pooler.directory}.key`];
@@ -334,7 +344,7 @@ scenario(
     let ended = 0;
     for (const config of [pooler.config, { ...direct(cluster), user, password }])
       (await session(config)).on("end", () => ended++);
-    assert.equal((await pgReplica(cluster, "b", "pgbouncer", "revoke", id)).code, 0);
+    assert.equal((await pgReplica(cluster, "b", "proxy", "revoke", id)).code, 0);
     await waitFor("the sessions to end", () => ended === 2, 30_000);
     const isDropped = async () => (await sql(`SELECT FROM pg_roles WHERE rolname = '${user}'`)).length === 0;
     await waitFor("the role to be dropped", isDropped, 30_000);
@@ -381,7 +391,17 @@ scenario("admitting only the application's role gives a working pooler, in eithe
   // No rule is generated for one that is kept in the file.
   writeFileSync(hba, `${readFileSync(hba, "utf8")}host all app 127.0.0.1/32 scram-sha-256\n`);
   const directory = `${pooler.directory}-other`;
-  const other = await pgReplica(cluster, "a", "pgbouncer", "--directory", directory, "--user", "app");
+  const other = await pgReplica(
+    cluster,
+    "a",
+    "proxy",
+    "setup",
+    "--no-start",
+    "--directory",
+    directory,
+    "--user",
+    "app",
+  );
   assert.match(other.err, /pg_replica config allow 127\.0\.0\.1 --user pgreplica_pooler_/);
   writeFileSync(hba, `${readFileSync(hba, "utf8")}host all all samenet scram-sha-256\n`);
   await sql("SELECT pg_reload_conf()");

@@ -26,7 +26,7 @@ scenario("--revoke-pooler-keys revokes a key whose revocation the survivor misse
   await waitFor("the role to be replicated", hasRole, 30_000);
   await cluster.waitForHealthy();
   await survivor.stopHost();
-  assert.equal((await pgReplica(cluster, "a", "pgbouncer", "revoke", poolerKeyId(digest))).code, 0);
+  assert.equal((await pgReplica(cluster, "a", "proxy", "revoke", poolerKeyId(digest))).code, 0);
   await Promise.all(["a", "b"].map((name) => cluster.node(name).killHost()));
 
   const forced = await command(

@@ -105,7 +105,7 @@ scenario("pgbench gets no error through a canceled switchover, a forced one and 
     assert.equal(forced.code, 0, forced.err);
     await assert.rejects(
       blocker.query("COMMIT"),
-      /terminat|server conn crashed|not queryable|query_timeout|ECONNRESET/,
+      /terminat|server conn crashed|not queryable|query_timeout|idle transaction timeout|ECONNRESET/,
     );
     await cluster.waitForHealthy();
     const restarted = await pgReplica(cluster, standby, "restart", "--rolling", "--yes");
@@ -191,11 +191,11 @@ scenario("the pooler requires TLS and a password, and the agents require a regis
   await assert.rejects(login({ ssl: false }), /SSL required/);
   await assert.rejects(login({ password: "wrong" }), /authentication failed/);
   const generate = (directory: string, user: string) =>
-    pgReplica(cluster, primary, "pgbouncer", "--directory", directory, "--user", user, "--port", `${pooler.port}`);
+    pgReplica(cluster, primary, "proxy", "setup", "--no-start", "--directory", directory, "--user", user);
   assert.match((await generate(pooler.directory, "o'brien")).err, /login role "o'brien" does not exist/);
   assert.match((await generate(cluster.directory, cluster.user)).err, /is not empty/);
   pooler.log = "";
-  const id = /pooler key (\w+)/.exec((await generate(pooler.directory, cluster.user)).out)?.[1] ?? "";
-  assert.equal((await pgReplica(cluster, primary, "pgbouncer", "revoke", id)).code, 0);
+  const id = /proxy key (\w+)/.exec((await generate(pooler.directory, cluster.user)).out)?.[1] ?? "";
+  assert.equal((await pgReplica(cluster, primary, "proxy", "revoke", id)).code, 0);
   await waitFor("the controller to be rejected", () => /key is not registered/.test(pooler.log), 30_000);
 });

@@ -137,7 +137,7 @@ scenario("proxy setup accepts the token of an unreachable cluster only if it rep
   assert.doesNotMatch(await warningsFor("10.88.0.0/16"), /a node is in/);
   assert.match(await warningsFor("0.0.0.0/0"), /warning: a node is in 0\.0\.0\.0\/0/);
   assert.notEqual((await pgReplica(cluster, (await standing(cluster)).primary, ...command, proxy.directory)).code, 0);
-  await run(cluster, "pgbouncer", "revoke", poolerKeyId(poolerKeyDigest(JSON.parse(moved).key)));
+  await run(cluster, "proxy", "revoke", poolerKeyId(poolerKeyDigest(JSON.parse(moved).key)));
 });
 
 scenario("a lock-out on a proxy for other hosts is predicted, and a proxy on loopback has none", async (cluster) => {
@@ -188,7 +188,7 @@ scenario("a lock-out on a proxy for other hosts is predicted, and a proxy on loo
   } finally {
     await remote.stop();
   }
-  await run(cluster, "pgbouncer", "revoke", /revoke (\w+)/.exec(err)?.[1] ?? assert.fail(err));
+  await run(cluster, "proxy", "revoke", /revoke (\w+)/.exec(err)?.[1] ?? assert.fail(err));
 });
 
 scenario(
@@ -428,7 +428,7 @@ scenario("sessions outlast a replaced HAProxy and a removed node, but not a revo
   await client.query("SELECT");
 
   const ended = assert.rejects(client.query("SELECT pg_sleep(60)"), /terminated|ECONNRESET/);
-  assert.equal((await pgReplica(cluster, primary, "pgbouncer", "revoke", keyId)).code, 0);
+  assert.equal((await pgReplica(cluster, primary, "proxy", "revoke", keyId)).code, 0);
   await ended;
   await waitForAccess("127.0.0.1", false);
 });

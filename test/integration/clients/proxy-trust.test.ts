@@ -1,12 +1,9 @@
-// A proxy follows only its own cluster, through rotations, a restore and an upgrade.
+// A proxy follows only its own cluster, through rotations and a restore.
 // @postgres installed
 import assert from "node:assert/strict";
-import { rmSync } from "node:fs";
 import { after, test } from "node:test";
-import { pgConfig, temporaryDirectory } from "../../harness/installation.js";
 import { Machine, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
-import { buildRelease, Installation } from "../upgrade/installation.js";
 
 const directory = "/var/lib/pg_replica-proxy";
 const pooledUrl = "postgresql://app@127.0.0.1:6432/postgres";
@@ -38,15 +35,18 @@ net.createServer((socket) => socket.on("error", () => {}).once("data", () => soc
 }))).listen(5432);`;
 
 withMachines("a proxy's trust in its cluster", () => {
-  const oldFiles = temporaryDirectory();
-  const oldRelease = new Installation(`${oldFiles}/0.8.0`);
-  const oldCommand = `node ${oldFiles}/0.8.0${pgConfig("--sharedir")}/pg_replica/launcher.cjs`;
   let network: Network;
-  let node: Machine, web: Machine, oldWeb: Machine;
+  let node: Machine, web: Machine, plainWeb: Machine;
   let firstToken: string;
   let url: string;
 
-  const tokenBy = (command: string) => node.run(`${command} proxy token --user app 2>/dev/null`);
+  const newToken = () => node.run("pg_replica proxy token --user app 2>/dev/null");
+  /** As a cluster without TLS would have made it. */
+  const withoutCa = (token: string) => {
+    const [prefix, body = ""] = token.split(".");
+    const fields = { ...JSON.parse(Buffer.from(body, "base64url").toString()), trust: undefined };
+    return `${prefix}.${Buffer.from(JSON.stringify(fields)).toString("base64url")}`;
+  };
   const psql = (target: string, sql = "SELECT 'answered'") =>
     `runuser -u nobody -- env PGPASSWORD=secret PGCONNECT_TIMEOUT=10 psql -XAt '${target}' -c "${sql}"`;
   const expectBothAddresses = async (machine: Machine) => {
@@ -58,23 +58,20 @@ withMachines("a proxy's trust in its cluster", () => {
   };
 
   after(() => {
-    for (const machine of [node, web, oldWeb]) machine?.destroy();
+    for (const machine of [node, web, plainWeb]) machine?.destroy();
     network?.close();
-    rmSync(oldFiles, { recursive: true });
   });
 
   test("any user can connect with the printed URL, which verifies the server", async () => {
-    await oldRelease.create();
-    await oldRelease.install(await buildRelease("adee32c3dc018b6f91854f306de23381fe13cb5f"));
-    network = await Network.create(["node", "web", "old"]);
-    const boot = (name: string) => Machine.boot(network, name, oldFiles);
-    [node, web, oldWeb] = await Promise.all([boot("node"), boot("web"), boot("old")]);
+    network = await Network.create(["node", "web", "plain"]);
+    const boot = (name: string) => Machine.boot(network, name);
+    [node, web, plainWeb] = await Promise.all([boot("node"), boot("web"), boot("plain")]);
     await node.run("apt-get install pg-replica");
     await node.run("pg_replica setup --yes --node-id db1 --set pg_replica.failover_timeout_ms=10000");
     await node.sql("CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE TABLE writes (); GRANT ALL ON writes TO app");
     await node.run("pg_replica config allow samenet --ssl --user app --yes");
-    for (const machine of [web, oldWeb]) await machine.run("apt-get install pg-replica-proxy");
-    firstToken = await tokenBy("pg_replica");
+    for (const machine of [web, plainWeb]) await machine.run("apt-get install pg-replica-proxy");
+    firstToken = await newToken();
     const summary = await web.run(`umask 077; echo ${firstToken} | pg_replica proxy setup --token-file -`);
     url = /postgresql:\S+$/.exec(summary)?.[0] ?? assert.fail(summary);
     assert.match(url, /sslmode=verify-full/);
@@ -83,25 +80,18 @@ withMachines("a proxy's trust in its cluster", () => {
     assert.doesNotMatch(await node.run("pg_replica doctor || true"), /plain HTTP|pooler/);
   });
 
-  test("a proxy of 0.8.0 accepts a new token, doctor names it, and after an upgrade it changes to TLS", async () => {
-    const doctor = "pg_replica doctor --strict; echo status $?";
-    const [status] = /status \d+$/.exec(await node.run(`set +e; ${doctor}`)) ?? assert.fail();
-    await oldWeb.run(`echo ${firstToken} | ${oldCommand} proxy setup --token-file -`);
-    await oldWeb.waitForCommand(psql(pooledUrl));
-    await node.waitForCommand(`set +e; ${doctor}`, new RegExp(`Proxy old:6432 follows .* plain HTTP[^]*${status}$`));
-
-    await oldWeb.run(`kill $(cat /run/pg_replica-pgbouncer-6432-follow.pid)
-      runuser -u postgres -- pg_replica pgbouncer follow --directory ${directory} &> /var/log/follow.log &`);
-    await oldWeb.waitForCommand("cat /var/log/follow.log", /changed to TLS/);
+  test("a proxy whose token has no CA changes to TLS by itself", async () => {
+    await plainWeb.run(`echo ${withoutCa(firstToken)} | pg_replica proxy setup --token-file -`);
+    await plainWeb.waitForCommand("cat /var/log/pg_replica-proxy.log", /changed to TLS/);
     await node.waitForCommand("pg_replica doctor --format json 2> /dev/null | grep -c plain_proxies || true", /^0$/);
     const settings = `runuser -u postgres -- psql -XAt -h ${directory} -p 6432 -U pgbouncer pgbouncer -c 'SHOW CONFIG'`;
-    await oldWeb.waitForCommand(settings, /^server_tls_sslmode\|verify-ca/m);
-    await oldWeb.run(psql(pooledUrl));
-    oldWeb.destroy();
+    await plainWeb.waitForCommand(settings, /^server_tls_sslmode\|verify-ca/m);
+    await plainWeb.run(psql(pooledUrl));
+    plainWeb.destroy();
   });
 
-  test("a token of 0.8.0 does not take a proxy back to plain HTTP", async () => {
-    await web.run(`echo ${await tokenBy(oldCommand)} | pg_replica proxy setup --token-file - --no-start`);
+  test("a token without a CA does not take a proxy back to plain HTTP", async () => {
+    await web.run(`echo ${withoutCa(await newToken())} | pg_replica proxy setup --token-file - --no-start`);
     assert.match(await web.run(`cat ${directory}/follow.json`), /"trust":/);
     await web.run("pg_replica proxy setup");
     await expectBothAddresses(web);
@@ -109,8 +99,8 @@ withMachines("a proxy's trust in its cluster", () => {
 
   test("the help leads to the key that no host uses any more", async () => {
     const command =
-      /"(pg_replica pgbouncer revoke) ID"/.exec(await node.run("pg_replica proxy --help"))?.[1] ?? assert.fail();
-    const keys = /[0-9a-f]{12} \(no pooler is connected\), \w+ \(used by web:6432\)/;
+      /"(pg_replica proxy revoke) ID"/.exec(await node.run("pg_replica proxy --help"))?.[1] ?? assert.fail();
+    const keys = /[0-9a-f]{12} \(no proxy is connected\), \w+ \(used by web:6432\)/;
     await node.waitForCommand(`! ${command}`, keys);
     assert.match(await node.run(command, { status: 2 }), keys);
   });

@@ -34,7 +34,7 @@ describe("the container image", withEngine, () => {
       assert.equal(await compose.queryAsApplication("SHOW pg_replica.node_id"), primary);
       t.after(await compose.freezeDns());
       // Its successor has only the saved addresses.
-      await pooler.exec("kill $(grep -las 'pgbouncer.follo[w]' /proc/[0-9]*/cmdline | cut -d/ -f3)");
+      await pooler.exec("kill $(grep -las 'proxy.follo[w]' /proc/[0-9]*/cmdline | cut -d/ -f3)");
       await compose.run("stop", "--timeout=0", primary);
       const writer = await compose.query("UPDATE marks SET id = 2 RETURNING current_setting('pg_replica.node_id')");
       assert.match(writer, /^[abc]$/);

@@ -11,8 +11,8 @@ const pgdata = "/var/lib/postgresql/pg_replica";
 const hasBackups = existsSync("/usr/bin/pgbackrest");
 const needsPooler = { skip: !existsSync("/usr/sbin/pgbouncer") && "NOT TESTED: pgbouncer is missing" };
 const poolerDirectory = "/var/lib/postgresql/pooler";
-const pgbouncer = "runuser -u postgres -- pg_replica pgbouncer";
-const generatePooler = `${pgbouncer} --directory ${poolerDirectory} --user shop`;
+const proxy = "runuser -u postgres -- pg_replica proxy";
+const generatePooler = `${proxy} setup --no-start --directory ${poolerDirectory} --user shop`;
 
 withMachines("a cloned machine", () => {
   const shared = mkdtempSync("/tmp/pg_replica-clone-");
@@ -28,7 +28,7 @@ withMachines("a cloned machine", () => {
   }
 
   async function expectWaitingPooler(reason: RegExp): Promise<void> {
-    const pid = await copy.run(`${pgbouncer} follow --directory ${poolerDirectory} >/tmp/pooler.log 2>&1 & echo $!`);
+    const pid = await copy.run(`${proxy} follow --directory ${poolerDirectory} >/tmp/pooler.log 2>&1 & echo $!`);
     await copy.waitForCommand("cat /tmp/pooler.log", reason);
     await copy.run(`kill ${pid}; ! grep host= ${poolerDirectory}/primary.ini`);
   }
@@ -98,7 +98,7 @@ withMachines("a cloned machine", () => {
 
   test("the original's pooler waits until it is generated again", needsPooler, async () => {
     await expectWaitingPooler(/was copied from/);
-    await copy.run(`${generatePooler}; timeout 60 ${pgbouncer} check-machine ${poolerDirectory}`);
+    await copy.run(`${generatePooler}; timeout 60 ${proxy} check-machine ${poolerDirectory}`);
   });
 
   test("the new cluster keeps the data, parameters and rules, but no archive, hook or subscription", async () => {

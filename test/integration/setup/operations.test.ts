@@ -9,7 +9,6 @@ import { Network } from "../../lab/network.js";
 const needs = (program: string) => ({
   skip: !existsSync(`/usr/sbin/${program}`) && `NOT TESTED: ${program} is missing`,
 });
-const asPostgres = "runuser -u postgres --";
 
 withMachines("operating a cluster created by setup", () => {
   let network: Network;
@@ -97,11 +96,8 @@ withMachines("operating a cluster created by setup", () => {
     await b.waitForCommand(login("127.0.0.1"));
   });
 
-  test("PgBouncer follows a switchover", needs("pgbouncer"), async () => {
-    const directory = "/var/lib/postgresql/pooler";
-    await c.run(`${asPostgres} pg_replica pgbouncer --directory ${directory} --user app --bind '*'
-      ${asPostgres} pgbouncer ${directory}/pgbouncer.ini &> /var/log/pgbouncer.log &
-      ${asPostgres} pg_replica pgbouncer follow --directory ${directory} &> /var/log/follow.log &`);
+  test("a pooled address in session mode follows a switchover", needs("pgbouncer"), async () => {
+    await c.run("pg_replica proxy setup --user app --pool-mode session --primary-port 5010 --read-port 5011");
     await expectRoute(6432, a);
     await c.run("pg_replica switchover --candidate b --yes");
     await expectRoute(6432, b);

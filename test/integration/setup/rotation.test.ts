@@ -9,9 +9,8 @@ import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
 
 const files = "/var/lib/pg_replica";
-const pooler = "/var/lib/postgresql/pooler";
+const pooler = "/var/lib/pg_replica-proxy";
 const pgdata = "/var/lib/postgresql/pg_replica";
-const asPostgres = "runuser -u postgres --";
 const stop =
   "kill $(cat /run/pg_replica.pid); while kill -0 $(cat /run/pg_replica.pid) 2>/dev/null; do sleep 0.1; done";
 const refused = { status: 2 };
@@ -85,10 +84,8 @@ withMachines("rotating the credentials", () => {
         new RegExp(`https://${machine.address}`),
       );
     }
-    await a.run(`${asPostgres} pg_replica pgbouncer --directory ${pooler} --user app --server-ca ${files}/ca.crt --cacert ${files}/ca.crt
-      echo 'server_lifetime = 0' >> ${pooler}/local.ini
-      ${asPostgres} pgbouncer ${pooler}/pgbouncer.ini &> /var/log/pgbouncer.log &
-      ${asPostgres} pg_replica pgbouncer follow --directory ${pooler} &> /var/log/follow.log &`);
+    await a.run(`pg_replica proxy setup --bind 127.0.0.1 --user app --server-ca ${files}/ca.crt --cacert ${files}/ca.crt
+      echo 'server_lifetime = 0' >> ${pooler}/local.ini; kill -HUP $(cat ${pooler}/pgbouncer.pid)`);
     await a.waitForCommand(
       "PGPASSWORD=secret psql -XAt 'host=127.0.0.1 port=6432 user=app dbname=postgres' -c 'SELECT 1'",
     );

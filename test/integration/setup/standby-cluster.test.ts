@@ -10,7 +10,8 @@ const files = "/var/lib/pg_replica";
 const hba = "/var/lib/postgresql/pg_replica/pg_hba.conf";
 const refused = { status: 2 };
 const doctor = "pg_replica doctor || true";
-const generatePooler = "runuser -u postgres -- pg_replica pgbouncer --directory /var/lib/postgresql/pooler --user app";
+const generatePooler =
+  "runuser -u postgres -- pg_replica proxy setup --no-start --directory /var/lib/postgresql/pooler --user app";
 
 withMachines("a standby cluster made by setup", () => {
   let network: Network;
@@ -80,7 +81,7 @@ withMachines("a standby cluster made by setup", () => {
     await x.waitForCommand(doctor, /would lack: quorum mode, managed backups\./);
   });
 
-  test("pgbouncer on the standby cluster says to promote it first", async () => {
+  test("proxy setup on the standby cluster says to promote it first", async () => {
     assert.match(await x.run(generatePooler, { status: 1 }), /after "pg_replica promote-cluster"/);
   });
 

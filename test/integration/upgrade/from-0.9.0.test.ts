@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { type ControllerSettings, readControllerSettings } from "../../../src/features/proxy/cli/directory/files.js";
+import { migrateUnits } from "../../../src/features/proxy/cli/directory/migration.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { waitFor } from "../../harness/wait.js";
 import { standing } from "../../support/checks.js";
@@ -55,9 +56,10 @@ async function startOldProxy(cluster: DemoCluster, name: string): Promise<OldPro
   return { installation, proxy, settings: readControllerSettings(proxy.directory) ?? assert.fail("no settings") };
 }
 
-/** Only the controller restarts, as after a package update. */
+/** As in a package update, the units change, and only the controller restarts. */
 async function upgrade({ installation, proxy }: OldProxy): Promise<void> {
   await installation.install(currentBuild);
+  migrateUnits(proxy.directory, () => true);
   await proxy.kill("controller");
   await proxy.ensureRunning();
 }

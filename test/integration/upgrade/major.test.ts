@@ -175,7 +175,7 @@ stage("each upgraded node can be the primary, and the archive accepts every new 
   const isArchived = () => existsSync(join(archive, history)) && readFileSync(join(archive, history), "utf8");
   await waitFor("the newest history to reach the archive", () => /major upgrade/.test(isArchived() || ""));
   // The pooler of the previous test has stopped for good, which is an error until its key is revoked.
-  const revoked = await pgReplica(cluster, primary, "pgbouncer", "revoke", poolerKey);
+  const revoked = await pgReplica(cluster, primary, "proxy", "revoke", poolerKey);
   assert.equal(revoked.code, 0, revoked.err);
   const isReady = async () => {
     const { code, out } = await pgReplica(cluster, primary, "doctor");

@@ -14,10 +14,11 @@ function parse(path: readonly string[], ...args: string[]) {
 }
 
 test("routing options accept lists and keywords as people type them", () => {
-  const generate = ["pgbouncer", "generate"];
-  assert.deepEqual(parse(generate, "-U", "a, b", "c", "-U", '"d,e"').user, ["a", "b", "c", "d,e"]);
-  assert.equal(parse(generate, "--bind", "127.0.0.1, ::1").bind, "127.0.0.1,::1");
-  assert.equal(parse(generate, "--pool-mode", "Session").poolMode, "session");
+  const setup = ["proxy", "setup"];
+  assert.deepEqual(parse(setup, "-U", "a, b", "c", "-U", '"d,e"').user, ["a", "b", "c", "d,e"]);
+  assert.equal(parse(setup, "--bind", "127.0.0.1, ::1").bind, "127.0.0.1,::1");
+  assert.equal(parse(setup, "--pool-mode", "Session").poolMode, "session");
+  assert.equal(parse(setup).poolMode, undefined, "a repeated run keeps the mode");
   assert.equal(parse(["uri"], "--driver", "JDBC").driver, "jdbc");
 });
 

@@ -1,13 +1,14 @@
 // The directories and units of every release's poolers and proxies. test/stored/proxy.mjs has their options.
 import "../../support/features.js";
 import assert from "node:assert/strict";
-import { appendFileSync, copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { appendFileSync, copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Terminal } from "../../../src/cli/output/terminal.js";
 import { buildProgram } from "../../../src/cli/program.js";
 import { unitDirectory } from "../../../src/cli/setup/debian-habits.js";
 import * as files from "../../../src/features/proxy/cli/directory/files.js";
 import { installedDirectories } from "../../../src/features/proxy/cli/directory/installed.js";
+import { migrateDirectory, migrateUnits } from "../../../src/features/proxy/cli/directory/migration.js";
 import { readPendingChanges } from "../../../src/features/proxy/cli/directory/pending-changes.js";
 import { checkCertificates } from "../../../src/features/proxy/cli/directory/renewals.js";
 import { type ProxySettings, readProxySettings } from "../../../src/features/proxy/cli/directory/settings.js";
@@ -52,6 +53,7 @@ for (const which of [pooler, proxy]) {
   testSample<Given>(`a ${name} keeps its key, its nodes and its trust`, which, ({ root, given, isSince }) => {
     const directory = join(root, name);
     const { key, agents, ca, trust, password } = given;
+    migrateDirectory(directory);
     assert.deepEqual(files.readControllerSettings(directory), { port, key, agents, ca, ...(trust && { trust }) });
     assert.equal(trust !== undefined, isSince("0.9.0"));
     assert.deepEqual(files.parsePrimaryIni(textOf(files.poolerPaths(directory).primary)), {
@@ -69,6 +71,7 @@ for (const which of [pooler, proxy]) {
     const directory = join(sample.root, name);
     const units = readdirSync(directory).filter((file) => file.endsWith(".service"));
     assert.equal(units.length, name === "proxy" ? 3 : 2);
+    migrateDirectory(directory);
     const commands = units.flatMap(
       (unit) => textOf(join(directory, unit)).match(/(?<=\/usr\/bin\/pg_replica"? ).*/g) ?? [],
     );
@@ -81,6 +84,24 @@ for (const which of [pooler, proxy]) {
     assert.deepEqual([...installedDirectories()], [[port, directory]]);
   });
 
+  testSample<Given>(`a ${name}'s migration changes no setting, and can be repeated`, which, ({ root }) => {
+    const directory = join(root, name);
+    const paths = files.poolerPaths(directory);
+    const contents = () => readdirSync(directory).map((file) => [file, textOf(join(directory, file))]);
+    const settings = () => textOf(paths.config).replace(`%include ${paths.version}\n`, "");
+    const [original, before] = [contents(), settings()];
+    migrateUnits(directory, (program) => program !== "/usr/bin/pg_replica");
+    assert.deepEqual(contents(), original, "the units run another installation");
+    migrateDirectory(directory);
+    assert.equal(settings(), before);
+    assert.equal(files.iniSetting(before, "auth_type"), name === "proxy" ? "hba" : "scram-sha-256");
+    const included = textOf(paths.config).match(/(?<=^%include ).*/gm) ?? [];
+    assert.deepEqual(included.filter(existsSync), [paths.primary, paths.version, paths.local]);
+    const migrated = contents();
+    migrateDirectory(directory);
+    assert.deepEqual(contents(), migrated);
+  });
+
   testSample<Given>(
     `writing a ${name}'s directory again keeps its certificate and the operator's settings`,
     which,
@@ -91,10 +112,7 @@ for (const which of [pooler, proxy]) {
       const kept = () => [paths.cert, paths.key, paths.local, paths.primary, paths.controller].map(textOf);
       const before = kept();
       const inputs = readInputs({ directory, bind: "127.0.0.1", port, poolMode });
-      assert.deepEqual(
-        [inputs.layout.verifiesServers, inputs.layout.clientRules],
-        [name === "pooler", name === "proxy"],
-      );
+      assert.equal(inputs.layout.verifiesServers, name === "pooler");
       writeDirectory(
         inputs,
         { key: given.key, password: given.password },
@@ -104,6 +122,7 @@ for (const which of [pooler, proxy]) {
         },
       );
       assert.deepEqual(kept(), before);
+      assert.equal(files.iniSetting(files.readIni(directory), "auth_hba_file"), paths.hba);
     },
   );
 }

@@ -78,7 +78,7 @@ export class PoolerCheck {
         level,
         subject: pooler,
         blocks: [],
-        problem: `pooler ${pooler} ${problem}`,
+        problem: `proxy ${pooler} ${problem}`,
         fix,
       };
       if (peer !== undefined) return findingOf({ wouldStrandPooler: true }, { ...shown, blocks: ["switchover"], peer });
@@ -124,7 +124,7 @@ export class PoolerCheck {
     await waitUntil(clock, () => this.#awaited.size === 0, answerTimeoutMs);
     for (const { id, name } of poolers.filter((pooler) => this.#awaited.has(pooler.id))) {
       // Silence does not show that a known problem has ended.
-      const silent = { ...skipped("pooler", `pooler ${name} did not answer in time`), subject: name };
+      const silent = { ...skipped("pooler", `proxy ${name} did not answer in time`), subject: name };
       this.#results.set(id, { findings: [...this.#findingsOf(id).filter(isProblem), silent] });
     }
     this.#awaited.clear();

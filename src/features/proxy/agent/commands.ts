@@ -42,7 +42,7 @@ const admitArgs = v.object({
 
 function invalidArgument(path: string): CommandError {
   const needed = path === "verifier" ? "a SCRAM secret for its lookup role" : "a key digest and a list of roles";
-  return badPooler(`a pooler needs ${needed}`, "Use pg_replica pgbouncer.");
+  return badPooler(`a proxy needs ${needed}`, 'Use "pg_replica proxy setup".');
 }
 
 export const pooler = command({
@@ -74,17 +74,17 @@ export const revokePooler = command({
     const { poolerKeys = [] } = context.state();
     const digest = poolerKeys.find((known) => poolerKeyId(known) === id);
     if (digest === undefined) {
-      const message = id ? `pooler key "${String(id)}" does not exist` : "no pooler key was named";
+      const message = id ? `proxy key "${String(id)}" does not exist` : "no proxy key was named";
       throw badPooler(message, `Registered keys: ${describeKeys(poolers.byKey())}.`);
     }
     accepted(context, await context.submit({ type: "poolerKey", digest, valid: false }));
-    return `pooler key ${id} revoked`;
+    return `proxy key ${id} revoked`;
   },
 });
 
 function describeKeys(byKey: Readonly<Record<string, readonly string[]>>): string {
   const describe = (users: readonly string[]) =>
-    users.length === 0 ? "no pooler is connected" : `used by ${abbreviate(users)}`;
+    users.length === 0 ? "no proxy is connected" : `used by ${abbreviate(users)}`;
   return (
     Object.entries(byKey)
       .map(([id, users]) => `${id} (${describe(users)})`)
@@ -158,7 +158,7 @@ async function readLookups({ inspect, state }: CommandContext): Promise<PoolerLo
        UNION SELECT role, m.roleid, false FROM served s JOIN pg_auth_members m ON m.member = s.member)
      SELECT role::text, coalesce(pg_get_userbyid(member)::text, '${ordinaryRoles}') AS name, named FROM served`,
   ).catch((error: unknown) => {
-    throw new CommandError("no-server", `could not read the poolers' lookup roles: ${describeError(error)}`);
+    throw new CommandError("no-server", `could not read the proxies' lookup roles: ${describeError(error)}`);
   })) as ReadonlyArray<{ readonly role: string; readonly name: string; readonly named: boolean }>;
   return (state().poolerKeys ?? []).map(poolerRoleName).map((role) => ({
     role,
@@ -186,8 +186,8 @@ async function readRoles(server: Pick<LocalServer, "inspect">, users: readonly s
 export function revokedKey(digest: string): CommandError {
   return new CommandError(
     "revoked-key",
-    `pooler key ${poolerKeyId(digest)} is not registered`,
-    "Run pg_replica pgbouncer again.",
+    `proxy key ${poolerKeyId(digest)} is not registered`,
+    'Run "pg_replica proxy setup" again.',
   );
 }
 

@@ -33,7 +33,7 @@ export const poolerAgent: AgentFeature = {
   async generatedConfig(state, ask) {
     const lookups = await readLookups(state, ask);
     if (lookups !== null) return { update: (document) => withLookupRules(document, lookups) };
-    const warning = "the primary did not answer, so the rules for poolers were not updated; repeat this command later";
+    const warning = "the primary did not answer, so the rules for proxies were not updated; repeat this command later";
     return { warnings: (differences) => (differences.some(({ path }) => path.includes("pg_hba")) ? [warning] : []) };
   },
 };

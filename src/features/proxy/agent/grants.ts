@@ -49,7 +49,7 @@ export class LookupGrants {
         await this.#roles.grant({ role, database });
         log.info(`granted ${grant}`);
       } catch (error) {
-        const problem = `logins through a pooler will fail: could not grant ${grant}: ${describeError(error)}`;
+        const problem = `logins through a proxy will fail: could not grant ${grant}: ${describeError(error)}`;
         findings.push(warning("pooler", role, problem, "End any open transaction that has changed the database."));
       }
     }

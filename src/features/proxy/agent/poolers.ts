@@ -1,4 +1,4 @@
-/** Answers the long polls of `pg_replica pgbouncer follow`, and knows which poolers have drained. */
+/** Answers the long polls of `pg_replica proxy follow`, and knows which poolers have drained. */
 
 import type { NodeContext } from "../../../agent/context.js";
 import type { Network } from "../../../agent/environment.js";
@@ -230,7 +230,11 @@ export class Poolers {
   #requireKey(digest: unknown): void {
     if (this.#options.state().poolerKeys?.includes(String(digest))) return;
     if (this.#isAuthoritative) throw revokedKey(String(digest));
-    throw new CommandError("not-authenticated", "the pooler key is not registered", "Run pg_replica pgbouncer again.");
+    throw new CommandError(
+      "not-authenticated",
+      "the proxy key is not registered",
+      'Run "pg_replica proxy setup" again.',
+    );
   }
 
   /** A check must not delay a pause. */
@@ -314,7 +318,7 @@ function tooMany(byKey: Readonly<Record<string, readonly string[]>>): Finding {
   const count = Object.values(byKey).flat().length;
   const [key, users] = Object.entries(byKey).reduce((a, b) => (b[1].length > a[1].length ? b : a));
   const problem = `${count} proxies follow the cluster, and its nodes can serve little more than ${mostPoolers}`;
-  const fix = `Let several applications on one host share a proxy. Pooler key ${key} has ${users.length}; if they are not yours, run "pg_replica pgbouncer revoke ${key}".`;
+  const fix = `Let several applications on one host share a proxy. Proxy key ${key} has ${users.length}; if they are not yours, run "pg_replica proxy revoke ${key}".`;
   return warning("pooler", "proxies", problem, fix);
 }
 
@@ -327,7 +331,7 @@ function checkWait(leaseWaitMs: number): Finding[] {
 }
 
 function hasCopies(name: string): Finding {
-  const problem = `pooler ${name} uses copies of the passwords, and ignores changes to the roles`;
+  const problem = `proxy ${name} uses copies of the passwords, and ignores changes to the roles`;
   return warning("pooler", name, problem, 'Run "pg_replica proxy setup --directory DIRECTORY" on its host.');
 }
 

@@ -104,7 +104,7 @@ export class Roster {
       const { name, report, heardAtMs, downSinceMs } = entry;
       if (this.#context.clock.now() - (downSinceMs ?? heardAtMs) < absenceMs) return [];
       const error = (problem: string, fix: string): Finding[] => [
-        { ...warning("pooler", name, `pooler ${name} ${problem}`, fix), level: "error" },
+        { ...warning("pooler", name, `proxy ${name} ${problem}`, fix), level: "error" },
       ];
       if (report.isTooOld) return error(tooOld.problem, tooOld.fix);
       if (!this.#isSilent(entry)) return error("cannot control PgBouncer", "See PgBouncer's log on its host.");
@@ -113,8 +113,8 @@ export class Roster {
           ? `Run "pg_replica proxy setup --node-address ${host}" on the proxy's host.`
           : "Check that PgBouncer and its controller are running, and see the controller's log.";
       const retire = keysInUse.has(report.digest)
-        ? "this finding ends within an hour; other poolers still use its key"
-        : `and no image has its key, run "pg_replica pgbouncer revoke ${poolerKeyId(String(report.digest))}"`;
+        ? "this finding ends within an hour; other proxies still use its key"
+        : `and no image has its key, run "pg_replica proxy revoke ${poolerKeyId(String(report.digest))}"`;
       return error("no longer follows the cluster", `${repair} If it is gone for good, ${retire}.`);
     });
   }

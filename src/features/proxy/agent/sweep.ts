@@ -40,7 +40,7 @@ export class PoolerSweep {
       this.#sweptFor = wanted;
       this.#notBeforeMs = 0;
     } catch (error) {
-      const problem = `could not check the roles of revoked poolers: ${describeError(error)}`;
+      const problem = `could not check the roles of revoked proxies: ${describeError(error)}`;
       if (problem !== this.#problem) log.warning(problem);
       this.#problem = problem;
       this.#notBeforeMs = clock.now() + retryMs;
@@ -55,9 +55,9 @@ export class PoolerSweep {
       if (state().poolerKeys?.some((digest) => poolerRoleName(digest) === name)) continue;
       await roles.disable(name);
       await roles.drop(name).then(
-        () => log.info(`dropped role "${name}" of a revoked pooler`),
+        () => log.info(`dropped role "${name}" of a revoked proxy`),
         (error) =>
-          log.warning(`disabled role "${name}" of a revoked pooler, but could not drop it: ${describeError(error)}`),
+          log.warning(`disabled role "${name}" of a revoked proxy, but could not drop it: ${describeError(error)}`),
       );
     }
   }

@@ -1,4 +1,4 @@
-/** The subcommands of `proxy` and `pgbouncer`, and what the proxies add to other commands. */
+/** The subcommands of `proxy`, and what the proxies add to other commands. */
 
 import { isIP } from "node:net";
 import { type Command, InvalidArgumentError, Option } from "commander";
@@ -13,32 +13,19 @@ import type { ControlState } from "../../../control/state/control-state.js";
 import type { NodeView } from "../../../control/view/node-view.js";
 import type { CliPart } from "../../feature.js";
 import { poolerKeyId } from "../state/keys.js";
-import { proxyDirectory } from "./directory/default.js";
+import { poolModes, proxyDirectory } from "./directory/default.js";
 import type { ContainerOptions } from "./setup/container.js";
-import type { GenerateOptions } from "./setup/generate.js";
 import { plainProxiesNote } from "./setup/plain-channel.js";
 import type { ProxySetupFlags } from "./setup/setup.js";
 import type { TokenOptions } from "./setup/token.js";
 
 export const cli: CliPart = {
-  commands: {
-    routing(program, terminal) {
-      addProxyCommands(program, terminal);
-      addPgbouncerCommands(program, terminal);
-    },
-  },
+  commands: { routing: addProxyCommands },
   examples: {
     "proxy setup": ["setup/proxies.md#on-an-applications-host", "pg_replica proxy setup"],
     "proxy token": ["setup/proxies.md#on-an-applications-host", "pg_replica proxy token --user app"],
-    "pgbouncer generate": [
-      "setup/proxies.md#standalone-pgbouncer",
-      "pg_replica pgbouncer --directory /var/lib/postgresql/pooler --user app",
-    ],
-    "pgbouncer follow": [
-      "setup/proxies.md#standalone-pgbouncer",
-      "pg_replica pgbouncer follow --directory /var/lib/postgresql/pooler",
-    ],
-    "pgbouncer revoke": ["setup/proxies.md#security", "pg_replica pgbouncer revoke ID"],
+    "proxy revoke": ["setup/proxies.md#the-proxys-credentials", "pg_replica proxy revoke ID"],
+    "proxy follow": ["setup/proxies.md#services", `pg_replica proxy follow --directory ${proxyDirectory}`],
   },
   setupOptions(setup) {
     setup.addOption(
@@ -70,7 +57,7 @@ function addProxyCommands(program: Command, terminal: Terminal): void {
   const proxy = program.command("proxy").description("give applications a primary, a pooled and a read address");
   proxy.addHelpText(
     "after",
-    '\nWhen a proxy\'s host is gone, revoke its key with "pg_replica pgbouncer revoke ID". Without an ID, that command names the keys and the proxies that use them.',
+    '\nWhen a proxy\'s host is gone, revoke its key with "pg_replica proxy revoke ID". Without an ID, that command names the keys and the proxies that use them.',
   );
   const roles = "roles that may use the pooled address (default: all without special privileges)";
   const setup = withProxyOptions(withTarget(proxy.command("setup")), roles)
@@ -85,7 +72,7 @@ function addProxyCommands(program: Command, terminal: Terminal): void {
     .option("--directory <directory>", "directory for the proxies' files", proxyDirectory)
     .option("--no-start", "only write the files and systemd units")
     .option("--dry-run", "check this machine and say what would change, but change nothing");
-  withCertificateOptions(withFormat(setup)).action((flags: ProxySetupFlags & { readonly format?: string }) =>
+  withFormat(setup).action((flags: ProxySetupFlags & { readonly format?: string }) =>
     printOutcome(flags.format, terminal, async (text) => (await import("./setup/setup.js")).runProxySetup(flags, text)),
   );
   withTarget(proxy.command("token"))
@@ -96,80 +83,55 @@ function addProxyCommands(program: Command, terminal: Terminal): void {
     .action(async (flags: TargetOptions & TokenOptions) =>
       (await import("./setup/token.js")).runProxyToken(await agentOf(flags), flags, terminal),
     );
+  withTarget(proxy.command("revoke [id]"))
+    .description("revoke a proxy key, and end the access of its proxies; without an ID, list the keys")
+    .action(async (id: string | undefined, flags: TargetOptions) =>
+      terminal.print(await (await agentOf(flags)).call("revokePooler", { id: id ?? "" })),
+    );
   proxy
-    .command("write", { hidden: true })
-    .description("write the proxies' files as their user (started by proxy setup)")
-    .action(async () => (await import("./setup/directory.js")).runProxyWrite(terminal));
-}
-
-function withPoolerOptions(command: Command, bind: string): Command {
-  command
-    .option("--bind <address>", "address on which PgBouncer listens", (text) => collectList(text).join(), bind)
-    .option("--port <port>", "port on which PgBouncer listens", wholeNumber(1, 65535), 6432)
-    .addOption(keywordOption("--pool-mode <mode>", "pooling mode", ["transaction", "session"]))
-    .option(
-      "--socket-timeout <seconds>",
-      "give up on a silent client or server after this time, even if it is only slow (default: never)",
-      seconds(0, 32_767),
-    );
-  return withCertificateOptions(command);
-}
-
-function addPgbouncerCommands(program: Command, terminal: Terminal): void {
-  const pgbouncer = program.command("pgbouncer").description("set up a PgBouncer that hides switchovers from clients");
-  const generate = withTarget(pgbouncer.command("generate", { isDefault: true }))
-    .description("write the configuration and systemd units (default)")
-    .requiredOption("--directory <directory>", "directory for the pooler's files")
-    .option("-U, --user <roles...>", "roles that may connect through the pooler", collectList)
-    .option("--all-users", "also serve all present and future roles that have no special privileges")
-    .option("--client-rules", "apply the primary's pg_hba.conf to the addresses of the pooler's clients")
-    .option("--no-client-rules", "accept clients from any address (default for a new directory)");
-  withPoolerOptions(generate, "127.0.0.1").action(async (flags: TargetOptions & GenerateOptions) =>
-    (await import("./setup/generate.js")).runGenerate(await agentOf(flags), flags, terminal),
-  );
-  const container = withPoolerOptions(pgbouncer.command("container", { hidden: true }), "*");
-  withProxyOptions(container, "roles that may connect through the pooler (default: POSTGRES_USER)")
-    .description("write the configuration of a pooler container (started by the image's entry point)")
-    .requiredOption("--directory <directory>", "directory for the pooler's files")
-    .option("--set <name=value...>", "PgBouncer settings")
-    .option("--proxies", "also serve the primary and read addresses")
-    .option("--client-rules", "apply the primary's pg_hba.conf to the addresses of PgBouncer's clients")
-    .action(async (flags: ContainerOptions) =>
-      (await import("./setup/container.js")).runContainerPooler(flags, terminal),
-    );
-  pgbouncer
     .command("follow")
-    .description("keep the proxies on this host pointed at the primary; runs until stopped")
-    .requiredOption("--directory <directory>", "directory with the pooler's files")
+    .description("keep a proxy pointed at the primary; runs until stopped (started by its units)")
+    .requiredOption("--directory <directory>", "directory with the proxy's files")
     .action(async ({ directory }: { readonly directory: string }) => {
       await (await import("./setup/cloned-machine.js")).waitOnClonedMachine(directory, terminal);
       await (await import("./controller/follow.js")).runFollow(directory, terminal);
     });
-  pgbouncer
+  addHiddenCommands(proxy, terminal);
+}
+
+function addHiddenCommands(proxy: Command, terminal: Terminal): void {
+  proxy
+    .command("write", { hidden: true })
+    .description("write the proxies' files as their user (started by proxy setup)")
+    .action(async () => (await import("./setup/directory.js")).runProxyWrite(terminal));
+  proxy
     .command("check-machine <directory>", { hidden: true })
     .description("wait while this machine is a clone of a member's (started by the units)")
     .action(async (directory: string) =>
       (await import("./setup/cloned-machine.js")).waitOnClonedMachine(directory, terminal),
     );
-  withTarget(
-    pgbouncer
-      .command("revoke [id]")
-      .description("revoke a pooler key, and end the access of its poolers; without an ID, list the keys"),
-  ).action(async (id: string | undefined, flags: TargetOptions) =>
-    terminal.print(await (await agentOf(flags)).call("revokePooler", { id: id ?? "" })),
-  );
-  pgbouncer.addHelpText("after", '\nFor the options, run "pg_replica pgbouncer generate --help".');
-}
-
-function withCertificateOptions(command: Command): Command {
-  return command
-    .option("--cert <file>", "certificate that PgBouncer shows to clients (default: self-signed)")
-    .option("--key <file>", "private key for --cert")
+  proxy
+    .command("migrate", { hidden: true })
+    .description("update the installed units of an earlier release (started by an installation)")
+    .action(async () => (await import("./directory/migration.js")).migrateInstalledUnits());
+  const roles = "roles that may use the pooled address (default: POSTGRES_USER)";
+  withProxyOptions(proxy.command("container", { hidden: true }), roles)
+    .description("write the configuration of a proxy's container (started by the image's entry point)")
+    .requiredOption("--directory <directory>", "directory for the proxy's files")
+    .option("--bind <addresses>", "addresses to listen on", (text) => collectList(text).join(), "*")
+    .option("--port <port>", "the same as --pooled-port", wholeNumber(1, 65535), 6432)
     .option(
-      "--server-ca <file>",
-      "require TLS to PostgreSQL, and verify the servers with this CA certificate instead of the cluster's",
+      "--socket-timeout <seconds>",
+      "give up on a silent client or server after this time, even if it is only slow (default: never)",
+      seconds(0, 32_767),
     )
-    .option("--cacert <file>", "CA certificate of the nodes' HTTPS endpoints");
+    .option("--set <name=value...>", "PgBouncer settings")
+    .option("--proxies", "also serve the primary and read addresses")
+    // The Compose file of 0.9.0 has this option. The rules always apply.
+    .addOption(new Option("--client-rules").hideHelp())
+    .action(async (flags: ContainerOptions) =>
+      (await import("./setup/container.js")).runContainerPooler(flags, terminal),
+    );
 }
 
 /** The options that `proxy setup` shares with a container. */
@@ -192,12 +154,26 @@ function withProxyOptions(command: Command, userHelp: string): Command {
       'give clients in these networks all the access that pg_hba.conf gives this host; "none" undoes it',
       parseNetworks,
     )
+    .addOption(
+      keywordOption(
+        "--pool-mode <mode>",
+        "pooling mode of the pooled address (default: transaction)",
+        poolModes,
+      ).default(undefined),
+    )
     .option("-U, --user <roles...>", userHelp, collectList)
     .addOption(
       new Option("--all-users", "pool all roles without special privileges; undoes an earlier --user").conflicts(
         "user",
       ),
-    );
+    )
+    .option("--cert <file>", "certificate that PgBouncer shows to clients (default: self-signed)")
+    .option("--key <file>", "private key for --cert")
+    .option(
+      "--server-ca <file>",
+      "require TLS to PostgreSQL, and verify the servers with this CA certificate instead of the cluster's",
+    )
+    .option("--cacert <file>", "CA certificate of the nodes' HTTPS endpoints");
 }
 
 function parseNetworks(text: string, before: readonly string[] = []): string[] {
@@ -230,7 +206,7 @@ function listProxies({ poolers, proxies = [] }: NodeView): ReturnType<NonNullabl
   const plain = poolers?.filter((name) => !full.some((proxy) => proxy.name === name)) ?? [];
   const lines = [
     ...[...hostsByPorts].map(([ports, hosts]) => `Proxies (${ports}): ${hosts.join(", ")}`),
-    ...(plain.length > 0 ? [`Poolers: ${plain.join(", ")}`] : []),
+    ...(plain.length > 0 ? [`Proxies (pooled address only): ${plain.join(", ")}`] : []),
     ...(proxies.some(({ isLocal }) => !isLocal) ? remoteProxyNotice : []),
   ];
   return lines.length > 0
@@ -241,9 +217,9 @@ function listProxies({ poolers, proxies = [] }: NodeView): ReturnType<NonNullabl
 export function describePoolerKeys({ poolerKeys = [] }: ControlState, areRevoked: boolean): string[] {
   if (poolerKeys.length === 0) return [];
   const ids = poolerKeys.map(poolerKeyId).join(", ");
-  if (areRevoked) return [`These pooler keys will be revoked, and their poolers will stop: ${ids}.`];
+  if (areRevoked) return [`These proxy keys will be revoked, and their proxies will stop: ${ids}.`];
   return [
-    `These pooler keys stay valid, although this node may have missed a revocation: ${ids}.`,
+    `These proxy keys stay valid, although this node may have missed a revocation: ${ids}.`,
     "If one of them had been revoked, add --revoke-pooler-keys.",
   ];
 }

@@ -1,4 +1,4 @@
-/** POST /pooler: the long poll of `pg_replica pgbouncer follow`. It takes a pooler key, which permits nothing else. */
+/** POST /pooler: the long poll of `pg_replica proxy follow`. It takes a pooler key, which permits nothing else. */
 
 import { createHash } from "node:crypto";
 import * as v from "valibot";

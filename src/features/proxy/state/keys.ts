@@ -3,7 +3,7 @@
 import type { ControlState } from "../../../control/state/control-state.js";
 import { type Applied, accept, type CommandOf, note, type Place } from "../../../control/state/outcome.js";
 
-/** The name of a key in history and in `pg_replica pgbouncer revoke`. */
+/** The name of a key in history and in `pg_replica proxy revoke`. */
 export function poolerKeyId(digest: string): string {
   return digest.slice(0, 12);
 }

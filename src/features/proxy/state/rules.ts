@@ -52,7 +52,7 @@ export function withLookupRules(document: ConfigDocument, lookups: readonly Pool
     if (bytes <= maxDocumentBytes) return rules;
     // Every key may need a copy of every rule. Generating them all before the size is checked would stall the agent.
     const hint = "Let the proxies share fewer tokens, and revoke the others, or keep these rules in pg_hba.conf.";
-    throw new ConfigError([], `the rules for ${lookups.length} pooler keys exceed the size limit`, hint);
+    throw new ConfigError([], `the rules for ${lookups.length} proxy keys exceed the size limit`, hint);
   };
   const update = (section: ServerConfig): ServerConfig => {
     const rules = section.pg_hba?.filter((rule) => !rule.endsWith(marker)).flatMap((rule) => [rule, ...generate(rule)]);

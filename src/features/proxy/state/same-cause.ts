@@ -22,7 +22,7 @@ export function mergeByCause(findings: readonly Finding[]): Finding[] {
 
 /** Each proxy has its own name, address and lookup role. */
 function withoutOwnNames({ level, blocks, peer, subject, problem, fix }: Finding): string {
-  return JSON.stringify([level, blocks, peer, problem.replace(`pooler ${subject} `, ""), fix])
+  return JSON.stringify([level, blocks, peer, problem.replace(`proxy ${subject} `, ""), fix])
     .replace(/pgreplica_pooler_\w+/g, "")
     .replace(/[\da-f]*[.:][\da-f.:]+/g, (word) => (networkBits(word) === null ? word : ""));
 }

@@ -66,7 +66,7 @@ async function check(context: RunContext, { node, source, overwrites }: ClusterR
   const roles = await readOwnRoles(context);
   await onNode(context, { node, name: "check", input: { roles } });
   if (roles !== null) return quiet;
-  const poolers = state.poolerKeys ? ", and a pooler that was set up after it needs pg_replica pgbouncer again" : "";
+  const poolers = state.poolerKeys ? ", and a proxy that was set up after it must be set up again" : "";
   const [, rotatedSuperuser] = state.credentials?.rotatedRoles ?? [];
   const password = rotatedSuperuser === undefined ? "that it had at the target" : "in the nodes' password file";
   const warning = `no server could be asked for the roles, so the superuser gets the password ${password}${poolers}`;

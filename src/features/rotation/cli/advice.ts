@@ -48,9 +48,9 @@ export function describeWait(status: RotationStatus | null): string {
     `${files.ca} now has both the old and the new CA. Before the nodes switch to the new one:`,
     ...bullets([
       "Copy that file to every client that verifies the server, as with sslmode=verify-full.",
-      `Copy it to server-ca.crt of every pooler that has that file, and reload the pooler. Remember those that are down.${poolers.length > 0 ? ` Connected: ${poolers.join(", ")}.` : ""}`,
+      `Copy it to server-ca.crt of every proxy that has that file, and reload the proxy. Remember those that are down.${poolers.length > 0 ? ` Connected: ${poolers.join(", ")}.` : ""}`,
       Object.keys(status?.poolers ?? {}).length > 0 &&
-        "A pooler that reaches the nodes over HTTPS learns the new CA itself. If it is down, generate it again with that file as --cacert, and restart the controller.",
+        "A proxy that reaches the nodes over HTTPS learns the new CA itself. If it is down, set it up again with that file as --cacert.",
       `Give every client that has a certificate from the old CA one from ${rotationFiles.ca} and ${rotationFiles.caKey}.${clients.length > 0 ? ` Connected with the cluster's roles: ${describeClients(clients)}.` : ""}`,
     ]),
   ].join("\n");
@@ -58,7 +58,7 @@ export function describeWait(status: RotationStatus | null): string {
 
 export function whatRemains({ credentials, skipped, roles }: RotationPlan, status: RotationStatus | null): string {
   const keys = Object.entries(status?.poolers ?? {}).map(
-    ([id, poolers]) => `${id} (${poolers.length === 0 ? "no pooler is connected" : `used by ${poolers.join(", ")}`})`,
+    ([id, poolers]) => `${id} (${poolers.length === 0 ? "no proxy is connected" : `used by ${poolers.join(", ")}`})`,
   );
   return [
     "The rotation is complete. What is left to you:",
@@ -68,7 +68,7 @@ export function whatRemains({ credentials, skipped, roles }: RotationPlan, statu
         `Whatever else logs in as ${roles.join(" or ")} needs the new password from ${files.passwords}.`,
       credentials.includes("secret") && `Commands that use --host need the new ${files.secret}.`,
       credentials.includes("ca") &&
-        `Copy ${files.ca} to the clients and poolers once more. Until then they also trust whoever has the old CA's key.`,
+        `Copy ${files.ca} to the clients and proxies once more. Until then they also trust whoever has the old CA's key.`,
     ]),
     "If a removed machine may be in the wrong hands, it can also have these, which only you can replace:",
     ...bullets([
@@ -76,7 +76,7 @@ export function whatRemains({ credentials, skipped, roles }: RotationPlan, statu
       "The HTTP tokens and HTTP certificates, if you have set any.",
       "Secrets in the configuration and in hooks, and the keys of the archive or backup repository.",
       keys.length > 0 &&
-        `The key and lookup role of a pooler that ran or was generated there. Run "pg_replica pgbouncer revoke ID". Keys: ${keys.join(", ")}.`,
+        `The key and lookup role of a proxy that ran or was set up there. Run "pg_replica proxy revoke ID". Keys: ${keys.join(", ")}.`,
     ]),
   ].join("\n");
 }

@@ -7,7 +7,7 @@ export function upgradePlan(choices: Omit<UpgradePlan, "kind" | "steps">): Upgra
   const { primary, standbys, to } = choices;
   const steps: Array<[UpgradeStep["action"], string] | false> = [
     ["prepare", "prepare the nodes"],
-    ["stop", "pause the poolers and stop the servers"],
+    ["stop", "pause the proxies and stop the servers"],
     ["convert", `run pg_upgrade on ${primary}`],
     standbys.length > 0 && ["distribute", "upgrade the standbys"],
     ["commit", `commit to PostgreSQL ${to}`],

@@ -112,10 +112,10 @@ function requireReady(report: UpgradeReport, options: UpgradeOptions): void {
 
 function warnOfClients({ poolers = [] }: NodeView, pauseLimitMs: number, terminal: Terminal): void {
   if (poolers.length === 0) {
-    terminal.note("warning: no pooler is connected, so all clients will be disconnected during the pause");
+    terminal.note("warning: no proxy is connected, so all clients will be disconnected during the pause");
   } else if (pauseLimitMs > safePauseMs) {
     terminal.note(
-      `warning: the pause may last ${inSeconds(pauseLimitMs)}, and PgBouncer gives up on a new client after 60 s; set client_login_timeout in each pooler's local.ini`,
+      `warning: the pause may last ${inSeconds(pauseLimitMs)}, and PgBouncer gives up on a new client after 60 s; set client_login_timeout in each proxy's local.ini`,
     );
   }
 }

@@ -298,9 +298,9 @@ test("a check asks each pooler about the running nodes, and turns its answer int
   assert.deepEqual(
     poolers.findings.map(({ problem, blocks, peer }) => [problem, blocks, peer]),
     [
-      ["pooler p fails", ["switchover"], 2],
-      ["pooler p fails", ["switchover"], undefined],
-      ["pooler p fails", [], undefined],
+      ["proxy p fails", ["switchover"], 2],
+      ["proxy p fails", ["switchover"], undefined],
+      ["proxy p fails", [], undefined],
     ],
   );
 });
@@ -389,7 +389,7 @@ test("a local proxy whose PgBouncer stays down is an error until its host goes",
     return poolers.findings.map(({ level, problem }) => `${level}: ${problem}`);
   };
   assert.deepEqual(await problemsAfter(2), []);
-  assert.deepEqual(await problemsAfter(4), ["error: pooler p cannot control PgBouncer"]);
+  assert.deepEqual(await problemsAfter(4), ["error: proxy p cannot control PgBouncer"]);
   await clock.advance(routeExpiryMs);
   assert.deepEqual(poolers.findings, []);
 });
@@ -400,11 +400,11 @@ test("a silent proxy for other hosts is an error, and counts as retired only whi
   await clock.advance(10_000);
   assert.match(poolers.findings[0]?.fix ?? "", /^Run "pg_replica proxy setup --node-address .* revoke key"/);
   await ask({ name: "other", addresses: ofProxy });
-  assert.match(poolers.findings[0]?.fix ?? "", /other poolers still use its key/);
+  assert.match(poolers.findings[0]?.fix ?? "", /other proxies still use its key/);
   await clock.advance(3_600_000);
   assert.deepEqual(
     poolers.findings.map(({ level, problem }) => `${level}: ${problem}`),
-    ["error: pooler p no longer follows the cluster"],
+    ["error: proxy p no longer follows the cluster"],
   );
   await ask({ name: "other", addresses: ofProxy });
   assert.deepEqual(poolers.findings, []);
@@ -429,13 +429,13 @@ test("fifteen proxies give one finding for each cause, although each names its o
   assert.deepEqual(
     poolers.findings.map(({ problem, fix, peer }) => [problem.replace(/web11.* and/, "... and"), fix, peer]),
     [
-      ["pooler web10:6432 finds a closed port (likewise ... and 6 more)", "Open it.", 2],
+      ["proxy web10:6432 finds a closed port (likewise ... and 6 more)", "Open it.", 2],
       [
-        'pooler web10:6432 has no rule for "10.0.1.0" (likewise ... and 6 more)',
+        'proxy web10:6432 has no rule for "10.0.1.0" (likewise ... and 6 more)',
         "Admit 10.0.1.0 there. Do the same for the other proxies.",
         3,
       ],
-      ["pooler web13:6432 has a problem of its own", "", undefined],
+      ["proxy web13:6432 has a problem of its own", "", undefined],
     ],
   );
 });
@@ -625,7 +625,7 @@ test("a key's surplus poolers get their route but are not listed, and take no ro
   const routes = await clock.finish(Promise.all([...names.map((name) => poll("key", name)), poll("other", "app")]));
   assert.deepEqual(new Set(routes.map(({ primary }) => primary?.name)), new Set(["a"]));
   assert.deepEqual([poolers.byKey().key?.length, poolers.byKey().other], [256, ["app"]]);
-  assert.match(poolers.findings.at(-1)?.fix ?? "", /key has 256; .* "pg_replica pgbouncer revoke key"/);
+  assert.match(poolers.findings.at(-1)?.fix ?? "", /key has 256; .* "pg_replica proxy revoke key"/);
 
   await clock.advance(routeExpiryMs);
   await clock.finish(poll("key", "new"));
@@ -650,7 +650,7 @@ test("a pooler cannot report a drain, an address or a check for its namesake wit
   await ask({ digest: "other", checked: { id, problems: [] } });
   await ask({ checked: { id, problems: [{ level: "error", problem: "fails", fix: "" }] } });
   await clock.finish(checked);
-  assert(poolers.findings.some(({ problem }) => problem === "pooler p fails"));
+  assert(poolers.findings.some(({ problem }) => problem === "proxy p fails"));
 
   beginDrain();
   const { revision } = await ask();

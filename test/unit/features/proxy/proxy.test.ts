@@ -151,7 +151,7 @@ test("proxy setup does not replace an existing pooler's address, mode or roles w
   const config = "listen_addr = 10.0.0.2\nlisten_port = 7432\npool_mode = transaction\n";
   assert.equal(adoptedSettings(flags, null), null);
   assert.deepEqual(adoptedSettings(flags, config), { ...defaultProxySettings, bind: "10.0.0.2", pooledPort: 7432 });
-  assert.throws(() => adoptedSettings(flags, config.replace("transaction", "session")), /session mode/);
+  assert.equal(adoptedSettings(flags, config.replace("transaction", "session"))?.poolMode, "session");
   assert.throws(() => adoptedSettings({ directory: "/pooler", start: true }, config), /only some roles/);
 });
 
@@ -195,6 +195,13 @@ test("a token is for the same cluster if it has the key, or most of the addresse
     assert(isSameCluster(token, saved), token.agents.join());
   for (const token of [at("2", "xyz"), at("2", "ayz"), at("2", "az")])
     assert(!isSameCluster(token, saved), token.agents.join());
+});
+
+test("--pool-mode stays until it is changed", () => {
+  const flags = { directory: "/proxy", start: true, tokenFile: "token" };
+  const first = chooseSettings({ ...flags, poolMode: "session" }, null);
+  assert.equal(chooseSettings(flags, first).poolMode, "session");
+  assert.deepEqual(chooseSettings({ ...flags, poolMode: "transaction" }, first), chooseSettings(flags, null));
 });
 
 test("--containers stays until it is undone, and is refused on a proxy for other hosts", () => {

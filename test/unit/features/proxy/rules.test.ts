@@ -50,5 +50,5 @@ test("a rule that names several roles of a pooler gets one rule for each pooler"
 test("rules for more keys than the configuration can hold are refused with the cause", () => {
   const pg_hba = Array.from({ length: 2000 }, (_, index) => `host t${index} t${index} all md5`);
   const lookups = Array.from({ length: 200 }, (_, index) => ({ role: `lookup${index}`, entries: ["public"] }));
-  assert.throws(() => withLookupRules({ postgresql: { pg_hba } }, lookups), /rules for 200 pooler keys exceed/);
+  assert.throws(() => withLookupRules({ postgresql: { pg_hba } }, lookups), /rules for 200 proxy keys exceed/);
 });

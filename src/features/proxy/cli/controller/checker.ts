@@ -127,7 +127,7 @@ export class Checker {
       return {
         ...(hasNoUsableSuccessor ? { level: "error", successor: anySuccessor } : { level: "warning" }),
         problem: `cannot make a new connection to the HTTP port of ${names.length === 1 ? "node" : "nodes"} ${names.join(", ")}: ${why}`,
-        fix: "Open that port to the pooler's host, and finish any upgrade of the nodes. If their certificates have another CA now, set the pooler up again, with a new token if it has one.",
+        fix: "Open that port to the proxy's host, and finish any upgrade of the nodes. If their certificates have another CA now, set the proxy up again, with a new token if it has one.",
       };
     });
   }
@@ -211,7 +211,7 @@ export class Checker {
             ? { level: "error", successor: anySuccessor }
             : { level: "warning" }),
           problem: `cannot look up passwords in database ${quoted(lookup.database)}: ${describeError(error)}`,
-          fix: 'Run "pg_replica pgbouncer" again, which restores the lookup role and its privileges.',
+          fix: 'Run "pg_replica proxy setup" on its host, with a new token if it has one. That restores the lookup role and its privileges.',
         });
         if (isLockedOut) break;
       }
@@ -238,7 +238,7 @@ export class Checker {
       ...doubts.map(({ database, user }) => ({
         level: "warning" as const,
         problem: `has clients of role ${quoted(user)} in database ${quoted(database)}, and the role's password was set again; unless one has logged in since, ${consequence}`,
-        fix: "Log in once through the pooler, with that role and database.",
+        fix: "Log in once through the proxy, with that role and database.",
       })),
     ];
   }
@@ -299,8 +299,8 @@ async function knockAll(
 /** A switchover may be the cure for a primary that refuses the pooler. */
 function refused({ name }: ServerAddress, user: string, error: LoginError, isPrimary: boolean): PoolerProblem {
   const fixes: Partial<Record<LoginError["reason"], string>> = {
-    hba: `Admit role ${quoted(user)} from ${error.clientAddress ?? "the pooler's host"} on every node, for example with "pg_replica config allow".`,
-    unreachable: "Open that node's PostgreSQL port to the pooler's host.",
+    hba: `Admit role ${quoted(user)} from ${error.clientAddress ?? "the proxy's host"} on every node, for example with "pg_replica config allow".`,
+    unreachable: "Open that node's PostgreSQL port to the proxy's host.",
   };
   return {
     level: "error",
@@ -308,12 +308,12 @@ function refused({ name }: ServerAddress, user: string, error: LoginError, isPri
     problem: `cannot make a new login to node ${quoted(name)}: ${error.message}`,
     fix:
       fixes[error.reason] ??
-      "Check that node's certificate. If the pooler has a server-ca.crt, copy the servers' CA certificate there, and reload the pooler.",
+      "Check that node's certificate. If the proxy has a server-ca.crt, copy the servers' CA certificate there, and reload the proxy.",
   };
 }
 
 function notChecked(error: unknown): Omit<CheckAnswer, "id"> {
   const isMissing = error instanceof LoginError && error.reason === "not-installed";
-  const fix = isMissing ? "Install pg_replica's package for PostgreSQL on the pooler's host." : "Try again later.";
+  const fix = isMissing ? "Install pg_replica's package for PostgreSQL on the proxy's host." : "Try again later.";
   return { problems: [{ level: "unknown", problem: `could not try new logins: ${describeError(error)}`, fix }] };
 }

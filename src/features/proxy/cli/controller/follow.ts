@@ -1,4 +1,4 @@
-/** `pg_replica pgbouncer follow`: polls every agent, and pauses, repoints and resumes the proxies on this host. */
+/** `pg_replica proxy follow`: polls every agent, and pauses, repoints and resumes the proxies on this host. */
 
 import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -23,6 +23,7 @@ import {
   readControllerSettings,
   readIni,
 } from "../directory/files.js";
+import { migrateDirectory } from "../directory/migration.js";
 import { writePoolerTrust, writePublicCa } from "../directory/trust-files.js";
 import { NodeAddresses } from "../nodes/addresses.js";
 import { agentOnThisMachine } from "../nodes/machine-node.js";
@@ -52,9 +53,15 @@ export function runFollow(directory: string, terminal: Terminal): Promise<never>
   const settings = readControllerSettings(directory);
   if (settings === null) {
     const file = poolerPaths(resolve(directory)).controller;
-    throw new CliError("no-pooler", `"${file}" is missing or invalid`, "Generate it with pg_replica pgbouncer.");
+    throw new CliError("no-pooler", `"${file}" is missing or invalid`, 'Run "pg_replica proxy setup".');
   }
   const log = (text: string) => terminal.note(`${new Date().toISOString()} ${text}`);
+  try {
+    migrateDirectory(resolve(directory));
+  } catch (error) {
+    // A full disk must not keep the proxy from serving.
+    log(`could not update the files of an earlier release: ${describeError(error)}`);
+  }
   return new Controller(resolve(directory), settings, log).run();
 }
 

@@ -32,7 +32,7 @@ export class ProxyController {
   readonly #lost = new LostServers();
   readonly #routes: ProxyRoutes;
   readonly #haproxy: Haproxy;
-  /** Null for a pooler without HAProxy. */
+  /** Null for a proxy that serves only the pooled address. */
   #settings: ProxySettings | null;
   /** Where this host's clients connect. The controller tells the agents, and `uri` and `list` show it. */
   #addresses: ProxyAddresses | undefined;
@@ -120,7 +120,11 @@ export class ProxyController {
   }
 
   async problems(): Promise<PoolerProblem[]> {
-    const { pooledPort } = this.#options;
+    const { directory, pooledPort } = this.#options;
+    if (!this.#isLocal && !existsSync(poolerPaths(directory).hba)) {
+      const fix = `Admit its clients with "pg_replica config allow". Then run "pg_replica proxy setup --directory ${directory}" on its host.`;
+      return [{ level: "warning", problem: "ignores the access rules, and accepts clients from any address", fix }];
+    }
     if (this.#settings === null) return [];
     if (this.#failure === null) {
       const known = this.#routes.problems(this.#settings);

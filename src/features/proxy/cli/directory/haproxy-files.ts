@@ -125,7 +125,7 @@ function configText(directory: string, settings: ProxySettings, revision: string
       "tcp-request content reject unless admitted",
       `server ${waitingServer} unix@${paths.waiting} backup ssl verify none`,
     ].join("\n    ");
-  return `# Rewritten by "pg_replica pgbouncer follow". To change it, run "pg_replica proxy setup".
+  return `# Rewritten by "pg_replica proxy follow". To change it, run "pg_replica proxy setup".
 global
     description ${revision}
     stats socket ${paths.worker} mode 600 level admin expose-fd listeners

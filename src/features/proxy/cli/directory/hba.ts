@@ -19,7 +19,7 @@ export const awaitingRules = "# The rules have not arrived yet.";
 /** PostgreSQL sees the clients on this host at the same address with or without the pooler, and applies the rules itself. */
 export function poolerHba(rules: readonly RouteRule[] | null): string {
   return [
-    '# Rewritten by "pg_replica pgbouncer follow" from the primary\'s pg_hba.conf.',
+    '# Rewritten by "pg_replica proxy follow" from the primary\'s pg_hba.conf.',
     ...ownHost(false).map((network) => `host all all ${network} scram-sha-256`),
     // The pooler requires TLS, and does not offer GSSAPI encryption.
     ...(rules?.filter(({ type }) => transports[type]?.includes("tls")).flatMap(translate) ?? [awaitingRules]),

@@ -122,7 +122,7 @@ export class Renewals {
 /** @param served the file with the certificate that PgBouncer shows to clients */
 export async function checkCertificates(directory: string, served: string, nowMs: number): Promise<PoolerProblem[]> {
   const problems: PoolerProblem[] = [];
-  const fix = "Renew the file in place, or generate the pooler again with another one.";
+  const fix = 'Renew the file in place, or give another one to "pg_replica proxy setup".';
   const warn = (problem: string) => problems.push({ level: "warning", problem, fix });
   for (const source of Object.values(readSources(directory)).filter((one) => one !== undefined))
     await readRenewed(source).catch((error) => warn(`keeps its previous certificate: ${describeError(error)}`));

@@ -1,10 +1,11 @@
-/** proxy.json: the options of `proxy setup`. A pooler's directory that has this file also has an HAProxy. */
+/** proxy.json: the options of `proxy setup`. A directory without this file serves only the pooled address. */
 
 import { join } from "node:path";
 import * as v from "valibot";
 import { CliError } from "../../../../cli/errors.js";
 import { isLoopback } from "../../../../control/hba/network.js";
 import { readFileIfThere } from "../../../../storage/durable-file.js";
+import { poolModes } from "./default.js";
 import { parseJson } from "./files.js";
 
 const port = v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(65535));
@@ -20,6 +21,8 @@ const settingsSchema = v.object({
   primaryPort: port,
   readPort: port,
   pooledPort: port,
+  /** Absent for transaction mode. */
+  poolMode: v.optional(v.picklist(poolModes)),
   /** Clients from these networks come under the rules for the proxy's own address. */
   admit: list,
   /** The networks of this host's containers. Absent if there are none. */
@@ -74,6 +77,7 @@ export function applyOptions(base: ProxySettings, options: ProxyOptions): ProxyS
     primaryPort,
     readPort,
     pooledPort,
+    ...((options.poolMode ?? base.poolMode) === "session" && { poolMode: "session" }),
     admit,
     ...(containers.length > 0 && { containers }),
     address,

@@ -23,9 +23,7 @@ export function publicCaFile(directory: string): string {
  */
 export function writePoolerTrust(directory: string, trust: ClusterTrust | undefined): boolean {
   const { config, version, clusterCa } = poolerPaths(directory);
-  const before = readFileIfThere(version);
-  // The pgbouncer.ini of a release before 0.5.0 does not include this file.
-  if (before === null) return false;
+  const before = readFileIfThere(version) ?? "";
   const hasServerCa = iniSetting(readFileIfThere(config) ?? "", "server_tls_ca_file") !== undefined;
   const verifies = trust?.coversServers === true && !hasServerCa;
   const hasNewCa = verifies && update(clusterCa, trust.ca, 0o600);

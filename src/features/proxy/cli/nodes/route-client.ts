@@ -122,9 +122,9 @@ export async function pollRoute(
   if (route !== null) return route;
   if (parseJson(revocationSchema, body) !== null)
     throw new RevokedKeyError(
-      "the pooler key is not registered; set this proxy up again, with a new token if it has one",
+      "the proxy key is not registered; set this proxy up again, with a new token if it has one",
     );
-  if (response.statusCode === 401) throw new UnknownKeyError("the pooler key is not registered on this node");
+  if (response.statusCode === 401) throw new UnknownKeyError("the proxy key is not registered on this node");
   throw new Error(`unexpected answer with HTTP status ${response.statusCode}`);
 }
 

@@ -100,7 +100,7 @@ export class Pooler {
       await this.#console.refuseClients();
       if (!wasOpen && (await this.#console.pools()).length === 0) return;
       await this.#console.shutDown();
-      this.#log("stopped PgBouncer, because the pooler key was revoked");
+      this.#log("stopped PgBouncer, because the proxy key was revoked");
     } finally {
       this.#console.close();
     }
@@ -210,7 +210,7 @@ export class Pooler {
   }
 }
 
-/** Returns true if the file changed. Only a pooler with --client-rules has hba.conf, and none from before 0.5.0 has version.ini. */
+/** Returns true if the file changed. A directory that `proxy setup` did not write may lack hba.conf. */
 function updateIfThere(file: string, text: string): boolean {
   if ((readFileIfThere(file) ?? text) === text) return false;
   replaceFileDurably(file, text);

@@ -46,21 +46,16 @@ export function unitProgram(program: readonly string[], common = "/usr/bin/pg_re
   return isWrapper || realpathSync(common) === file ? [common] : program;
 }
 
-/**
- * Each program has a unit of its own, so that restarting the controller closes no client connection.
- * @param hasHaproxy false for a pooler alone, whose controller stops with PgBouncer
- */
+/** Each program has a unit of its own, so that restarting the controller closes no client connection. */
 export function proxyServices(
   directory: string,
   port: number,
   user: string,
-  hasHaproxy = true,
 ): Record<"controller" | "haproxy" | "pgbouncer", ProxyService> {
   const [name, paths, pgReplica] = [unitName(port), poolerPaths(directory), lastingProgram()];
   const own = (...words: string[]) => unitCommand([...unitProgram(pgReplica), ...words]);
-  const checkMachine = own("pgbouncer", "check-machine", directory);
+  const checkMachine = own("proxy", "check-machine", directory);
   const common = { User: user, Restart: "always", RestartSec: "200ms", ExecStartPre: checkMachine };
-  const target = hasHaproxy ? { Before: proxyTarget, Wants: proxyTarget } : {};
   // Without a running controller, as at boot, the saved primary may have become a standby.
   const forgetPrimary = `test -d /run/${name}-follow || echo '${noPrimaryIni.trim()}' >${paths.primary}`;
   const proxy = (service: string, Description: string, command: string[], more: UnitSection): ProxyService => ({
@@ -69,7 +64,7 @@ export function proxyServices(
     unit: unitText({
       Unit: {
         Description,
-        Before: target.Before,
+        Before: proxyTarget,
         After: "network-online.target",
         Wants: `network-online.target ${name}-follow.service`,
         StartLimitIntervalSec: 0,
@@ -78,7 +73,7 @@ export function proxyServices(
       Install: { WantedBy: "multi-user.target" },
     }),
   });
-  const follow = ["pgbouncer", "follow", "--directory", directory];
+  const follow = ["proxy", "follow", "--directory", directory];
   return {
     controller: {
       name: `${name}-follow`,
@@ -87,13 +82,16 @@ export function proxyServices(
         Unit: {
           Description: `Keeps the PgBouncer on port ${port} pointed at the primary`,
           After: `${name}.service`,
-          ...(hasHaproxy ? target : { PartOf: `${name}.service` }),
+          Before: proxyTarget,
+          Wants: proxyTarget,
           StartLimitIntervalSec: 0,
         },
         Service: {
           ...common,
           ExecStart: own(...follow),
-          ...(hasHaproxy && { Type: "notify", NotifyAccess: "all", RuntimeDirectory: `${name}-follow` }),
+          Type: "notify",
+          NotifyAccess: "all",
+          RuntimeDirectory: `${name}-follow`,
         },
       }),
     },
@@ -109,11 +107,7 @@ export function proxyServices(
       logFile: `/var/log/pg_replica-haproxy-${port}.log`,
     },
     pgbouncer: proxy(name, `PgBouncer for pg_replica on port ${port}`, [findProgram("pgbouncer"), paths.config], {
-      ExecStartPre: [
-        checkMachine,
-        `/bin/rm -f ${paths.pid}`,
-        ...(hasHaproxy ? [`-/bin/sh -c "${forgetPrimary}"`] : []),
-      ],
+      ExecStartPre: [checkMachine, `/bin/rm -f ${paths.pid}`, `-/bin/sh -c "${forgetPrimary}"`],
       ExecReload: "/bin/kill -HUP $MAINPID",
       KillSignal: "SIGINT",
       TimeoutStopSec: stopTimeoutMs / 1000,
@@ -124,7 +118,7 @@ export function proxyServices(
 /** Leaves a file that already has the right text untouched. */
 export function writeUnits(directory: string, services: readonly ProxyService[]): void {
   const units = services.map(({ name, unit }): [string, string] => [`${directory}/${name}.service`, unit]);
-  if (units.some(([, unit]) => unit.includes(proxyTarget))) units.push([`${directory}/${proxyTarget}`, targetUnit]);
+  units.push([`${directory}/${proxyTarget}`, targetUnit]);
   for (const [file, unit] of units) if (readFileIfThere(file) !== unit) replaceFileDurably(file, unit, 0o644);
 }
 

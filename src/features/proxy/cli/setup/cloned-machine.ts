@@ -23,7 +23,7 @@ export async function waitOnClonedMachine(given: string, terminal: Terminal): Pr
     if (settings === null || problem === null) return;
     if (problem !== reported) terminal.note(`not serving: ${problem}`);
     reported = problem;
-    // A unit from before 0.6.0 has started PgBouncer without this check. Otherwise there is none to stop.
+    // PgBouncer may have been started without this check.
     await new Pooler(directory, settings.port, () => undefined).close().catch(() => undefined);
   }
 }
@@ -36,5 +36,5 @@ async function findProblem(agents: readonly string[]): Promise<string | null> {
   const follows = (host = "") => agents.some((agent) => agent.includes(`//${bracketed(host)}:`));
   if (follows(advertisedHost(node)) || !readOriginals(node.pgdata).some(({ hosts }) => hosts.some(follows)))
     return null;
-  return "this pooler belongs to the cluster that the machine was copied from. Set it up again.";
+  return "this proxy belongs to the cluster that the machine was copied from. Set it up again.";
 }

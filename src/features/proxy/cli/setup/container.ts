@@ -1,5 +1,5 @@
 /**
- * The hidden command `pgbouncer container`: writes the directory of a pooler that has no volume. Its key and its lookup role's
+ * The hidden command `proxy container`: writes the directory of a proxy that has no volume. Its key and its lookup role's
  * password come from a proxy token. Without one, they follow from the join secret and the roles, so all such containers share
  * them, and only the first registers them.
  */
@@ -29,7 +29,7 @@ import { logIn, namesOfKey, register, servedRoles } from "./credentials.js";
 import { type GenerateOptions, readInputs, writeDirectory } from "./generate.js";
 import { type ProxyToken, parseProxyToken, readToken, refuseRoles } from "./token.js";
 
-export interface ContainerOptions extends GenerateOptions, Omit<ProxyOptions, "bind"> {
+export interface ContainerOptions extends GenerateOptions, Omit<ProxyOptions, "bind" | "poolMode"> {
   readonly set?: readonly string[];
   /** Not the default, because HAProxy serves all roles, and an upgraded container must keep to its --user. */
   readonly proxies?: boolean;
@@ -91,7 +91,7 @@ async function trustByJoinSecret({ peers, joinSecret }: Visitor): Promise<Cluste
 /** @throws CliError */
 function fromJoinSecret({ user, allUsers, directory }: ContainerOptions, ca: string | undefined): Access {
   const visitor = readVisitor(process.env);
-  const roles = allUsers ? servedRoles([], true) : (user ?? [process.env.POSTGRES_USER || "postgres"]);
+  const roles = allUsers ? servedRoles([]) : (user ?? [process.env.POSTGRES_USER || "postgres"]);
   const identity = deriveIdentity(visitor.joinSecret, roles);
   const scheme = ca === undefined ? "http" : "https";
   let member: AgentClient | undefined;

@@ -41,17 +41,11 @@ export function namesOfKey(key: string): { readonly digest: string; readonly id:
   return { digest, id: poolerKeyId(digest), role: poolerRoleName(digest) };
 }
 
-/** The list of roles for --user and --all-users. @throws CliError */
-export function servedRoles(named: readonly string[], allUsers = false): string[] {
+/** The list of roles for --user, or all ordinary roles. @throws CliError */
+export function servedRoles(named: readonly string[]): string[] {
   if (named.includes(ordinaryRoles))
-    throw new CliError(
-      "bad-usage",
-      `"${ordinaryRoles}" is not a role`,
-      "To serve all ordinary roles, use --all-users.",
-    );
-  if (named.length === 0 && !allUsers)
-    throw new CliError("bad-usage", "the pooler has no roles to serve", "Use --user or --all-users.");
-  return allUsers ? [...named, ordinaryRoles] : [...named];
+    throw new CliError("bad-usage", `"${ordinaryRoles}" is not a role`, "To serve all ordinary roles, name none.");
+  return named.length === 0 ? [ordinaryRoles] : [...named];
 }
 
 /** @throws CliError */
@@ -59,7 +53,7 @@ export async function obtainCredentials(
   agent: AgentClient,
   request: CredentialRequest,
 ): Promise<Credentials & { readonly warnings: readonly string[] }> {
-  const users = request.users.length === 0 ? [ordinaryRoles] : [...request.users];
+  const users = servedRoles(request.users);
   const isNew = request.key === undefined;
   const key = request.key ?? randomBytes(32).toString("hex");
   const { digest, role } = namesOfKey(key);
@@ -85,7 +79,7 @@ export async function obtainCredentials(
     );
   const warnings = [
     ...[failure, refusal].filter((problem) => problem !== null),
-    ...admission.superusers.map((name) => `role "${name}" is a superuser, and this pooler can read its SCRAM secret`),
+    ...admission.superusers.map((name) => `role "${name}" is a superuser, and this proxy can read its SCRAM secret`),
   ];
   return { key, password, trust: admission.trust, warnings };
 }

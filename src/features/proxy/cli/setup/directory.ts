@@ -78,16 +78,8 @@ export async function writeProxyDirectory(request: DirectoryRequest): Promise<Wr
 }
 
 function optionsOf({ directory, settings, flags }: DirectoryRequest) {
-  const { address, pooledPort: port } = settings;
-  return {
-    ...flags,
-    directory,
-    address,
-    bind: listenAddress(settings),
-    port,
-    poolMode: "transaction",
-    clientRules: true,
-  } as const;
+  const { address, pooledPort: port, poolMode } = settings;
+  return { ...flags, directory, address, bind: listenAddress(settings), port, poolMode };
 }
 
 async function fromToken(request: DirectoryRequest) {

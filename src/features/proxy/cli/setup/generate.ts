@@ -1,13 +1,11 @@
-/** `pg_replica pgbouncer`: writes a pooler's directory and registers its key. A second run keeps the key, certificate and local.ini. */
+/** Writes PgBouncer's and the controller's files, and registers the key. A second run keeps the key, certificate and local.ini. */
 import { execFileSync } from "node:child_process";
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
-import { hostname, networkInterfaces, userInfo } from "node:os";
+import { existsSync, mkdirSync, readdirSync } from "node:fs";
+import { hostname, networkInterfaces } from "node:os";
 import { resolve } from "node:path";
 import { type AgentClient, readInformedView } from "../../../../cli/client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../../../../cli/errors.js";
-import type { Terminal } from "../../../../cli/output/terminal.js";
-import { pooledLimits } from "../../../../cli/routing/pooled-limits.js";
 import { replaceFileDurably } from "../../../../storage/durable-file.js";
 import { readTextSync } from "../../../../storage/limited-read.js";
 import { alternativeNames, loopbackHosts } from "../../../../transport/pki.js";
@@ -22,20 +20,15 @@ import {
   poolerPaths,
   primaryIni,
   readControllerSettings,
-  unitName,
   versionIni,
 } from "../directory/files.js";
 import { poolerHba } from "../directory/hba.js";
 import { describeSource, type Sources, saveSources } from "../directory/renewals.js";
 import { writePoolerTrust, writePublicCa } from "../directory/trust-files.js";
-import { pgbouncerVersion } from "../processes/pgbouncer.js";
-import { findProgram, proxyServices, writeUnits } from "../processes/services.js";
-import { type Credentials, namesOfKey, obtainCredentials, servedRoles } from "./credentials.js";
+import { type Credentials, namesOfKey, obtainCredentials } from "./credentials.js";
 
 export interface GenerateOptions
-  extends Pick<PoolerLayout, "directory" | "bind" | "port" | "poolMode" | "socketTimeout" | "clientRules"> {
-  readonly user?: readonly string[];
-  readonly allUsers?: boolean;
+  extends Pick<PoolerLayout, "directory" | "bind" | "port" | "poolMode" | "socketTimeout"> {
   readonly cert?: string;
   readonly key?: string;
   readonly serverCa?: string;
@@ -54,8 +47,7 @@ export function readInputs(options: InputOptions, leaseMs = assumedLeaseMs) {
   const paths = poolerPaths(directory);
   const serverCa = readCertificate(options.serverCa, "--server-ca");
   const verifiesServers = serverCa !== undefined || existsSync(paths.serverCa);
-  const clientRules = options.clientRules ?? existsSync(paths.hba);
-  const layout: PoolerLayout = { ...options, directory, leaseMs, verifiesServers, clientRules };
+  const layout: PoolerLayout = { ...options, directory, leaseMs, verifiesServers };
   checkLayout(layout);
   const tls = readKeyPair(options) ?? (existsSync(paths.cert) ? null : selfSignedKeyPair(options.address));
   const before = readControllerSettings(directory);
@@ -94,11 +86,10 @@ export function writeDirectory(
   if (!existsSync(paths.version)) replaceFileDurably(paths.version, versionIni());
   if (!existsSync(paths.local)) replaceFileDurably(paths.local, emptyLocalIni);
   saveSources(layout.directory, sources);
-  if (layout.clientRules && !existsSync(paths.hba)) replaceFileDurably(paths.hba, poolerHba(null));
+  if (!existsSync(paths.hba)) replaceFileDurably(paths.hba, poolerHba(null));
   replaceFileDurably(paths.config, pgbouncerIni(layout, lookupRole));
   writePoolerTrust(layout.directory, trust);
   writePublicCa(layout.directory, trust);
-  if (!layout.clientRules) rmSync(paths.hba, { force: true });
 }
 
 /** Gets what `writeDirectory` needs from a node, and registers the directory's key. */
@@ -112,40 +103,6 @@ export async function registerOnNode(agent: AgentClient, options: InputOptions, 
   const serverCa = verifiesServers ? resolve(options.serverCa ?? poolerPaths(directory).serverCa) : undefined;
   const credentials = await obtainCredentials(agent, { directory, users, primary, key: inputs.before?.key, serverCa });
   return { inputs, credentials, primary, agents };
-}
-
-export async function runGenerate(agent: AgentClient, options: GenerateOptions, terminal: Terminal): Promise<void> {
-  const { port, user: named = [], allUsers } = options;
-  const users = servedRoles(named, allUsers);
-  const directory = resolve(options.directory);
-  if (process.getuid?.() === 0) {
-    const hint = "Run this command as the user that will run PgBouncer, for example with sudo -u postgres.";
-    throw new CliError("bad-usage", "PgBouncer cannot run as root", hint);
-  }
-  requireOwnDirectory(directory);
-  const { inputs, credentials, primary, agents } = await registerOnNode(agent, options, users);
-  const { before, layout } = inputs;
-  const { key, warnings } = credentials;
-  writeDirectory(inputs, credentials, { primary, agents });
-  const { pgbouncer, controller } = proxyServices(directory, port, userInfo().username, false);
-  writeUnits(directory, [pgbouncer, controller]);
-
-  const served = allUsers ? ["all ordinary roles", ...named] : named;
-  terminal.print(`wrote ${directory} for ${served.join(", ")} (pooler key ${namesOfKey(key).id})`);
-  terminal.print(
-    `If no rule admits these roles from the pooler's host yet, add one with "pg_replica config allow". It also admits ${namesOfKey(key).role}.`,
-  );
-  if (layout.poolMode === "transaction")
-    terminal.print(pooledLimits(pgbouncerVersion(findProgram("pgbouncer")), 'see "pg_replica uri"').join("\n"));
-  if (!layout.clientRules && layout.bind !== "127.0.0.1")
-    terminal.print("The pooler accepts clients from any address. To apply pg_hba.conf to them, add --client-rules.");
-  for (const warning of warnings) terminal.note(`warning: ${warning}`);
-  const verb = key !== before?.key ? "restart" : "reload";
-  terminal.print(
-    before?.port === port
-      ? `To apply it, run as root:\n  systemctl ${verb} ${unitName(port)}`
-      : `To start the pooler, run as root:\n  cp ${directory}/${unitName(port)}{,-follow}.service /etc/systemd/system/\n  systemctl enable --now ${unitName(port)}`,
-  );
 }
 
 export function requireOwnDirectory(directory: string): void {
@@ -167,13 +124,13 @@ export async function readCluster(agent: AgentClient) {
   const { members, primary: name, leaseMs, standbyCluster } = await readInformedView(agent);
   if (standbyCluster !== undefined) {
     const hint = 'Run this command after "pg_replica promote-cluster".';
-    throw new CliError("no-primary", "a standby cluster cannot register a pooler", hint, exitCodes.failed);
+    throw new CliError("no-primary", "a standby cluster cannot register a proxy", hint, exitCodes.failed);
   }
   const primary = members.findLast((member) => member.name === name);
   if (primary === undefined) throw new CliError("no-primary", "the cluster has no primary yet", "", exitCodes.failed);
   const closed = members.find(({ role, apiUrl }) => role !== "witness" && apiUrl === null);
   if (closed !== undefined) {
-    const message = `node "${closed.name}" has no HTTP endpoint for the pooler to follow`;
+    const message = `node "${closed.name}" has no HTTP endpoint for the proxy to follow`;
     throw new CliError("no-http", message, "Set pg_replica.http_port on every node.");
   }
   return { primary, leaseMs, agents: members.flatMap(({ apiUrl }) => apiUrl?.replace(/\/patroni$/, "") ?? []) };

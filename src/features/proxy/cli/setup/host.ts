@@ -84,8 +84,7 @@ async function requireFree(host: string, port: number, option: string): Promise<
         `could not listen on ${host}: ${describeError(error)}`,
         'Run "pg_replica proxy setup --bind ADDRESS" with an address of this machine.',
       );
-    const adoption =
-      option === "--pooled-port" ? ' If it is a pooler from "pg_replica pgbouncer", name its --directory instead.' : "";
+    const adoption = option === "--pooled-port" ? " If it is a proxy of pg_replica, name its --directory instead." : "";
     const hint = `Stop the program that uses it, or run "pg_replica proxy setup ${option} PORT".${adoption}`;
     throw new CliError("port-in-use", `port ${port} is in use`, hint);
   }

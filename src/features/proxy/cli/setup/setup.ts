@@ -216,29 +216,23 @@ export function chooseSettings(flags: ProxySetupFlags, before: ProxySettings | n
 }
 
 /**
- * A pooler from `pg_replica pgbouncer` already has clients, so the defaults must not replace its options.
+ * A directory that serves only the pooled address already has clients, so the defaults must not replace its options.
  * @param config its pgbouncer.ini, or null for a new directory
  * @throws CliError
  */
 export function adoptedSettings(flags: ProxySetupFlags, config: string | null): ProxySettings | null {
   if (config === null) return null;
-  const subject = `the pooler in "${flags.directory}"`;
-  if (iniSetting(config, "pool_mode") === "session")
-    throw new CliError(
-      "bad-usage",
-      `${subject} is in session mode`,
-      "Give the proxies another --directory and --pooled-port.",
-    );
   if (!(flags.user || flags.allUsers || flags.tokenFile))
     throw new CliError(
       "bad-usage",
-      `${subject} may serve only some roles`,
+      `the proxy in "${flags.directory}" may serve only some roles`,
       'Run "pg_replica proxy setup" with --user or --all-users.',
     );
   return {
     ...defaultProxySettings,
     bind: iniSetting(config, "listen_addr") ?? "127.0.0.1",
     pooledPort: Number(iniSetting(config, "listen_port") ?? defaultProxySettings.pooledPort),
+    ...(iniSetting(config, "pool_mode") === "session" && { poolMode: "session" }),
   };
 }
 

@@ -10,15 +10,16 @@ import { isLocalProxy, listenAddress, ownHosts, type ProxySettings } from "../di
 import type { Verification } from "../directory/trust-files.js";
 
 export function describeAddresses(settings: ProxySettings, keyId: string, pgbouncerVersion: string | null): string {
-  const { containers, primaryPort, readPort, pooledPort } = settings;
+  const { containers, primaryPort, readPort, pooledPort, poolMode } = settings;
+  const isSession = poolMode === "session";
   const bind = listenAddress(settings);
   const only = containers === undefined ? "" : ` for this machine and its containers in ${containers.join(", ")}`;
   return [
-    `They listen on ${bind === "*" ? "all addresses" : bind}${only}, and use pooler key ${keyId}.`,
+    `They listen on ${bind === "*" ? "all addresses" : bind}${only}, and use proxy key ${keyId}.`,
     `  primary  port ${primaryPort}  any application`,
-    `  pooled   port ${pooledPort}  transaction pooling, without errors in a switchover`,
+    `  pooled   port ${pooledPort}  ${isSession ? "session pooling" : "transaction pooling, without errors in a switchover"}`,
     `  read     port ${readPort}  standbys that keep up, or else the primary`,
-    ...pooledLimits(pgbouncerVersion, `port ${primaryPort}`),
+    ...(isSession ? [] : pooledLimits(pgbouncerVersion, `port ${primaryPort}`)),
     `The rules of "pg_replica config allow" must cover this machine${isLocalProxy(settings) ? "" : " as well as the clients"}.`,
   ].join("\n");
 }

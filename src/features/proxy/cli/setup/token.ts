@@ -42,13 +42,13 @@ export async function runProxyToken(
   const sslmode = nodesUseTls(await readView(agent)) ? "require" : undefined;
   const login = { user: user.length === 1 ? user[0] : undefined, dbname, sslmode };
   const [key, password] = [randomBytes(32).toString("hex"), randomBytes(32).toString("hex")];
-  const trust = await register(agent, { key, password, users: servedRoles(user, user.length === 0) });
+  const trust = await register(agent, { key, password, users: servedRoles(user) });
   const token: ProxyToken = { key, password, agents, ca, login, trust };
   terminal.print(prefix + Buffer.from(JSON.stringify(token)).toString("base64url"));
   terminal.note(
     'On each application\'s host, install pg-replica-proxy, and give this token to "pg_replica proxy setup --token-file -".',
   );
-  terminal.note(`Keep it secret. It is valid until "pg_replica pgbouncer revoke ${namesOfKey(key).id}".`);
+  terminal.note(`Keep it secret. It is valid until "pg_replica proxy revoke ${namesOfKey(key).id}".`);
   if (trust === undefined && ca === undefined && agents.some((url) => url.startsWith("http:")))
     terminal.note(`warning: proxies with this token cannot verify the nodes at first. ${whenPlainEnds}`);
 }

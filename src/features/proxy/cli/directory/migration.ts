@@ -1,0 +1,52 @@
+/**
+ * Converts what earlier releases stored for a proxy. Each step replaces one file atomically, and does nothing if that file is
+ * current, so the next run finishes an interrupted one. No step changes who can log in.
+ */
+
+import { existsSync, readdirSync, statSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { lastingProgram } from "../../../../cli/run.js";
+import { unitDirectory } from "../../../../cli/setup/debian-habits.js";
+import { runSystemCommand } from "../../../../cli/setup/host.js";
+import { hasSystemd } from "../../../../cli/setup/runner.js";
+import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
+import { unitProgram } from "../processes/services.js";
+import { poolerPaths, versionIni } from "./files.js";
+
+/** Up to 0.9.0, these commands belonged to `pg_replica pgbouncer`. The second group is the program's file. */
+const formerCommand = /^(Exec\w+=(?:.* )?"?([^\s"]+)"?) "?pgbouncer"?(?= "?(?:follow|check-machine)\b)/gm;
+
+/** Runs as the directory's user. */
+export function migrateDirectory(directory: string): void {
+  const { config, version } = poolerPaths(directory);
+  const ini = readFileIfThere(config);
+  // Releases before 0.5.0 had no version.ini. PgBouncer does not start if an included file is missing.
+  if (ini !== null && !ini.includes("/version.ini\n")) {
+    replaceFileDurably(version, versionIni());
+    replaceFileDurably(config, ini.replace(/^(?=%include .*\/local\.ini$)/m, `%include ${version}\n`));
+  }
+  migrateUnits(directory, () => true);
+}
+
+/** The hidden command `proxy migrate`. A machine may have several installations, so only the units that run this one change. */
+export function migrateInstalledUnits(): void {
+  const own = lastingProgram();
+  const isOwn = (file: string) => dirname(file) === dirname(own.at(-1) ?? "") || unitProgram(own, file)[0] === file;
+  const hasUnits = existsSync(unitDirectory) && migrateUnits(unitDirectory, isOwn);
+  if (hasUnits && hasSystemd()) runSystemCommand("systemctl", "daemon-reload");
+}
+
+/** Returns false if the directory has no unit of a proxy. */
+export function migrateUnits(directory: string, isOwnProgram: (file: string) => boolean): boolean {
+  const units = readdirSync(directory)
+    .filter((name) => /^pg_replica-(pgbouncer|haproxy)-.*\.service$/.test(name))
+    .map((name) => join(directory, name))
+    // A masked unit is a link to /dev/null.
+    .filter((unit) => statSync(unit, { throwIfNoEntry: false })?.isFile());
+  for (const unit of units) {
+    const before = readFileIfThere(unit) ?? "";
+    const after = before.replace(formerCommand, (all, start, file) => (isOwnProgram(file) ? `${start} proxy` : all));
+    if (after !== before) replaceFileDurably(unit, after, 0o644);
+  }
+  return units.length > 0;
+}
