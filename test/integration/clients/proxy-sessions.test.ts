@@ -181,7 +181,9 @@ scenario(
     for (const client of busy) await client.query("BEGIN");
     await bound.query("SELECT");
     let ended = 0;
-    bound.on("end", () => ended++);
+    const betweenStatements = await session(routes.pooler);
+    await betweenStatements.query("BEGIN");
+    for (const client of [bound, betweenStatements]) client.on("end", () => ended++);
     // The kernel of the frozen host keeps acknowledging data and keepalives.
     const thaw = freezeHost(old);
     try {
@@ -190,9 +192,11 @@ scenario(
         names(cluster).filter((name) => name !== old.name),
         60_000,
       );
-      await waitFor("the sessions on the old primary to end", () => ended === busy.length + 1, 30_000);
+      await waitFor("the sessions on the old primary to end", () => ended === busy.length + 2, 30_000);
       // The timeout that ended them must not outlive them.
-      await idle.query("SELECT pg_sleep(1)");
+      await idle.query("BEGIN");
+      await sleep(1000);
+      await idle.query("SELECT pg_sleep(1); COMMIT");
       assert.equal(await serverOf(idle), next.port);
       for (const route of [routes.primary, routes.sessionPooler]) {
         const isServed = async () => (await withClient(route, serverOf)) === next.port;

@@ -5,6 +5,7 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import pg from "pg";
 import { AdminConsole } from "../../../../src/features/proxy/cli/pgbouncer/console.js";
 
 test("a PgBouncer that does not answer fails the request after 2 s, with an error that names it", async (t) => {
@@ -18,4 +19,17 @@ test("a PgBouncer that does not answer fails the request after 2 s, with an erro
   await assert.rejects(new AdminConsole(directory, 6432).connect(), {
     message: "its console did not answer a login within 2 s",
   });
+});
+
+test("an idle transaction on a former primary ends, although PgBouncer 1.26 does not apply query_timeout to it", async (t) => {
+  let busy = 1;
+  t.mock.method(pg.Client.prototype, "connect", async () => {});
+  t.mock.method(pg.Client.prototype, "query", async (command: string) => {
+    if (Number(/^SET idle_transaction_timeout = '(.*)'$/.exec(command)?.[1]) > 0) busy = 0;
+    return { rows: command === "SHOW POOLS" ? [{ database: "app", sv_active: busy }] : [] };
+  });
+  const console = new AdminConsole("/proxy", 6432);
+  await console.connect();
+  assert.equal(await console.closeBusyServers(performance.now()), 1);
+  assert.equal(busy, 0);
 });

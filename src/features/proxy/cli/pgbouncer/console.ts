@@ -113,7 +113,10 @@ export class AdminConsole {
     for (const timeoutMs of [() => performance.now() - pausedAtMs + 5 * pollMs, () => 1]) {
       for (const untilMs = performance.now() + maintenanceMs; performance.now() < untilMs; await sleep(pollMs)) {
         if ((await countBusy()) === 0) return busy;
-        await this.#query(`SET query_timeout = '${(timeoutMs() / 1000).toFixed(3)}'`);
+        const seconds = (timeoutMs() / 1000).toFixed(3);
+        await this.#query(`SET query_timeout = '${seconds}'`);
+        // From version 1.26 on, query_timeout spares a transaction between its statements.
+        await this.#query(`SET idle_transaction_timeout = '${seconds}'`);
       }
     }
     return busy;
