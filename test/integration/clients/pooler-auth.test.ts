@@ -273,8 +273,8 @@ scenario(
     writeFileSync(hba, added + rules);
     await sql("SELECT pg_reload_conf()");
     // While it listened on loopback, the proxy admitted all of 127.0.0.0/8.
-  const hasRules = async () => !(await getsInFrom("127.0.1.4")) && (await getsInFrom("127.0.2.1"));
-  await waitFor("the primary's rules", hasRules, 30_000);
+    const hasRules = async () => !(await getsInFrom("127.0.1.4")) && (await getsInFrom("127.0.2.1"));
+    await waitFor("the primary's rules", hasRules, 30_000);
     assert.equal(await getsInFrom("127.0.1.2"), false);
     await sql("CREATE ROLE staff ROLE app");
     await waitFor("the group's member to be admitted", () => getsInFrom("127.0.1.2"), 30_000);

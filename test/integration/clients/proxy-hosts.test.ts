@@ -2,14 +2,14 @@
 // @postgres installed
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { Machine, withMachines } from "../../lab/machines.js";
+import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
 
 const refused = { status: 2 };
 
 withMachines("the proxies on an application's host", () => {
   let network: Network;
-  let production: Machine, staging: Machine, web: Machine;
+  let production: Machine, staging: Machine, standby: Machine, web: Machine;
 
   const tokenOf = async (node: Machine) => node.run("pg_replica proxy token --user app 2>/dev/null");
   const setUp = (token: string, options = "") => `echo ${token} | pg_replica proxy setup --token-file - ${options}`;
@@ -17,17 +17,19 @@ withMachines("the proxies on an application's host", () => {
   const askServer = (url: string) => `env PGPASSWORD=secret psql -XAt '${url}' -c 'SELECT host(inet_server_addr())'`;
 
   after(() => {
-    for (const machine of [production, staging, web]) machine?.destroy();
+    for (const machine of [production, staging, standby, web]) machine?.destroy();
     network?.close();
   });
 
   test("another token of the same cluster is accepted", async () => {
-    network = await Network.create(["production", "staging", "web"]);
+    network = await Network.create(["production", "staging", "standby", "web"]);
     const boot = (name: string) => Machine.boot(network, name);
     [production, staging, web] = await Promise.all([boot("production"), boot("staging"), boot("web")]);
     for (const node of [production, staging]) {
       await node.run("apt-get install pg-replica");
-      await node.run("pg_replica setup --yes --node-id db1 --set pg_replica.failover_timeout_ms=10000");
+      await node.run(
+        "pg_replica setup --yes --node-id db1 --set pg_replica.failover_timeout_ms=10000 --set max_connections=20",
+      );
       await node.sql("CREATE ROLE app LOGIN PASSWORD 'secret'");
       await node.run("pg_replica config allow samenet --ssl --user app --yes");
     }
@@ -88,5 +90,33 @@ withMachines("the proxies on an application's host", () => {
     await web.run(setUp(await tokenOf(staging), "--move"));
     for (const port of [5000, 5001, 6432]) await web.waitForCommand(askServer(urlAt(port)), RegExp(staging.address));
     await production.waitForRows(sessions, "0");
+  });
+
+  const blamesCluster = (cause: string) => new RegExp(`^The cluster behind proxy web:6432 does not work[^]*${cause}`);
+  const doctor = "! pg_replica doctor";
+
+  test("doctor blames neither the proxy nor its lookup role for a full server", async () => {
+    const limit = Number(await staging.sql("SHOW max_connections"));
+    await web.run(`for n in $(seq ${limit}); do
+      PGPASSWORD=secret PGAPPNAME=filler psql -X ${urlAt(5000)} -c 'SELECT pg_sleep(600)' &> /dev/null & done`);
+    await web.waitForCommand(doctor, blamesCluster("no free connection.*\\n.*max_connections"));
+    await staging.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'filler'");
+    await web.waitForCommand("pg_replica doctor --strict");
+  });
+
+  test("doctor reports commits that wait, and does not blame the proxy for a missing primary", async () => {
+    const token = tokenIn(await staging.run("pg_replica token create"));
+    standby = await Machine.boot(network, "standby");
+    await standby.run(`apt-get install pg-replica; pg_replica setup --yes --node-id db2 --join ${token}`);
+    await staging.waitForRows("SELECT count(*) FROM pg_stat_replication WHERE sync_state <> 'async'", "1");
+    await web.waitForCommand("pg_replica doctor");
+    const receiver = await standby.sql("SELECT pid FROM pg_stat_wal_receiver");
+    await standby.run(`kill -STOP ${receiver}`);
+    await web.run(`PGPASSWORD=secret psql -X ${urlAt(5000)} -c 'SELECT lo_create(0)' &> /dev/null &`);
+    await web.waitForCommand(doctor, blamesCluster("accepts no writes: commits wait"));
+    await standby.run(`kill -CONT ${receiver}`);
+    await web.waitForCommand("pg_replica doctor");
+    staging.destroy();
+    await web.waitForCommand(doctor, blamesCluster("accepts no writes: a majority"));
   });
 });

@@ -7,10 +7,12 @@ import type { FeatureMember } from "../../../agent/features.js";
 import { sleep } from "../../../agent/runtime/clock.js";
 import type { OptionalPart } from "../../../agent/runtime/containment.js";
 import { splitAddress } from "../../../control/diagnosis/view.js";
+import { outageOf } from "../../../control/diagnosis/way-out.js";
 import type { Member } from "../../../control/state/member.js";
 import { currentHolder, isElectable, isReleased, memberById } from "../../../control/state/queries.js";
 import { type Finding, warning } from "../../../control/values/findings.js";
 import { tokensEqual } from "../../../control/values/token.js";
+import type { NodeView } from "../../../control/view/node-view.js";
 import { parseConninfo } from "../../../postgres/client/conninfo.js";
 import type { NodeId } from "../../../raft/types.js";
 import { Queue } from "../../../storage/queue.js";
@@ -40,6 +42,7 @@ export interface PoolersOptions extends NodeContext, Components {
   /** The agent's start, if that was earlier. */
   readonly startedAtMs?: number;
   readonly network?: Pick<Network, "authorities" | "peerCa" | "servesOtherCertificate">;
+  readonly view?: () => NodeView;
   readonly ownNode?: OwnNode | undefined;
   /** Contains the errors of `ownNode`, without which the route to the primary still works. */
   readonly ownNodePart?: Pick<OptionalPart, "run" | "isFailing">;
@@ -145,8 +148,9 @@ export class Poolers {
       if (!report.isTrial) this.roster.heard({ ...report, state: "down" }, null);
       throw new CommandError("old-member", `proxy ${report.name} ${tooOld.problem}`, tooOld.fix);
     }
-    // A controller, which can check, gets the rules in its other polls.
-    if (report.isTrial) return this.#answer(id, canCheck ? this.#revision() : revision);
+    // A controller gets the rules in its other polls.
+    if (report.isTrial && canCheck) return this.#answer(id, this.#revision());
+    if (report.isTrial) return { ...(await this.#answer(id, revision)), ...whyNoWrites(this.#options.view?.()) };
     this.#refreshOwnNode();
     const status = this.#status();
     const isCurrent = revision === this.#revision(status);
@@ -308,6 +312,13 @@ function mostUrgent(findings: readonly Finding[]): Finding[] {
     blocks.length > 0 ? 3 : ["unknown", "warning", "error"].indexOf(level);
   const kept = findings.toSorted((a, b) => urgency(b) - urgency(a)).slice(0, maxProblems);
   return findings.filter((finding) => kept.includes(finding));
+}
+
+function whyNoWrites(view: NodeView | undefined): Pick<Route, "whyNoWrites"> {
+  const outage = view && outageOf(view);
+  if (!outage) return {};
+  if (outage === "no-majority") return { whyNoWrites: "a majority of its nodes cannot be reached" };
+  return { whyNoWrites: (outage === "commits-wait" && view.waitingFor) || "it has no writable primary" };
 }
 
 function agentUrl({ httpAddress }: Member): string | null {

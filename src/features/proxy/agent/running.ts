@@ -32,9 +32,10 @@ export const code: FeatureCode<NodeWithServer & { readonly poolers: Poolers; rea
     const { clock, isServerUp } = member;
     const proxies = () => poolers.roster.seenFrom(member.selfName);
     const proxySources = () => proxies().map(({ source }) => source);
-    const ownNode = sources && new OwnNode({ clock, sources, isServerUp, proxySources, view: () => member.view() });
+    const view = () => member.view();
+    const ownNode = sources && new OwnNode({ clock, sources, isServerUp, proxySources, view });
     const ownNodePart = member.part("the proxies' access rules and read address");
-    const poolers: Poolers = new Poolers({ ...member, server, ownNode, ownNodePart });
+    const poolers: Poolers = new Poolers({ ...member, server, view, ownNode, ownNodePart });
     const predict = member.access.predictLockouts;
     const lockouts = sources && predict && new Lockouts({ clock, sources, predict, isServerUp, proxies });
     return {

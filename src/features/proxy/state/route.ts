@@ -61,6 +61,8 @@ export interface Route {
   readonly trust?: ClusterTrust | undefined;
   /** Set while the primary waits for this pooler's `CheckAnswer`. */
   readonly check?: CheckRequest | undefined;
+  /** Why the cluster accepts no writes, according to this node's diagnosis. Only a command gets this. */
+  readonly whyNoWrites?: string | undefined;
   /** All data nodes. */
   readonly servers: readonly ServerAddress[];
   /** The node that sent this. Absent for a witness. */
@@ -122,6 +124,8 @@ export interface PoolerProblem {
   /** Completes a sentence that begins with the pooler's name. */
   readonly problem: string;
   readonly fix: string;
+  /** Set if the proxy itself is sound. */
+  readonly isOfCluster?: true;
 }
 
 /** The limits of a `CheckAnswer`, which must fit into a poll. */

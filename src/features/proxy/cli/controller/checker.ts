@@ -204,15 +204,23 @@ export class Checker {
         if (reason === "unreachable") break;
         if (reason === "hba" || (reason === "other" && error instanceof LoginError && error.code === undefined))
           continue;
+        if (reason === "too-many-connections") {
+          const problem = `cannot log in, because the primary has no free connection: ${describeError(error)}`;
+          const fix =
+            "End idle sessions, or make the applications' pools smaller, or raise the limit, such as max_connections.";
+          problems.push({ level: "error", problem, fix, isOfCluster: true });
+          break;
+        }
         const isLockedOut = reason === "wrong-password" || reason === "role";
         if (!isLockedOut && !lookup.hasClients) continue;
-        problems.push({
-          ...(isLockedOut || reason === "privilege"
-            ? { level: "error", successor: anySuccessor }
-            : { level: "warning" }),
-          problem: `cannot look up passwords in database ${quoted(lookup.database)}: ${describeError(error)}`,
-          fix: 'Run "pg_replica proxy setup" on its host, with a new token if it has one. That restores the lookup role and its privileges.',
-        });
+        const problem = `cannot look up passwords in database ${quoted(lookup.database)}: ${describeError(error)}`;
+        const fix =
+          'Run "pg_replica proxy setup" on its host, with a new token if it has one. That restores the lookup role and its privileges.';
+        problems.push(
+          isLockedOut || reason === "privilege"
+            ? { level: "error", successor: anySuccessor, problem, fix }
+            : { level: "warning", problem, fix: "See the primary's log." },
+        );
         if (isLockedOut) break;
       }
     }

@@ -46,6 +46,7 @@ const routeSchema = v.object({
       delayMs: v.number(),
     }),
   ),
+  whyNoWrites: v.optional(v.string()),
   servers: v.array(addressSchema),
   node: v.optional(
     v.object({

@@ -3,7 +3,8 @@ import { existsSync } from "node:fs";
 import { becomeServerUser, sourceAddress } from "../../../../cli/setup/host.js";
 import { bracketed } from "../../../../control/diagnosis/view.js";
 import type { Finding } from "../../../../control/values/findings.js";
-import type { PoolerProblem } from "../../state/route.js";
+import { compareTokens } from "../../../../control/values/token.js";
+import type { PoolerProblem, Route } from "../../state/route.js";
 import { checkOwnAddresses, findMoveOptions } from "../controller/address-check.js";
 import { Checker } from "../controller/checker.js";
 import { proxyDirectory } from "../directory/default.js";
@@ -35,7 +36,8 @@ export async function checkProxyHost(directory: string, becomeOwner = becomeServ
   if (settings === null || controller === null) return [];
   await becomeOwner();
   const subject = poolerName(controller.port);
-  const findings = (await findProblems(directory, settings, controller)).map(({ level, problem, fix }) => ({
+  const problems = await findProblems(directory, settings, controller);
+  const findings = problems.map(({ level, problem, fix }) => ({
     check: "pooler",
     level,
     subject,
@@ -43,7 +45,15 @@ export async function checkProxyHost(directory: string, becomeOwner = becomeServ
     problem: `proxy ${subject} ${problem}`,
     fix: directory === proxyDirectory ? fix : fix.replaceAll("proxy setup", `proxy setup --directory ${directory}`),
   }));
-  return [{ subject: `proxy ${subject}`, findings }];
+  const errors = problems.filter(({ level }) => level === "error");
+  const isOfCluster = errors.length > 0 && errors.every((error) => error.isOfCluster);
+  return [{ subject: `${isOfCluster ? "cluster behind " : ""}proxy ${subject}`, findings }];
+}
+
+/** A node that is cut off takes the whole cluster for lost, so the first answer will not do. */
+function bestInformed(routes: readonly Route[]): Route | undefined {
+  const rank = ({ fromHolder, whyNoWrites }: Route) => 2 * Number(fromHolder) + Number(whyNoWrites === undefined);
+  return routes.toSorted((a, b) => compareTokens(b.token, a.token) || rank(b) - rank(a))[0];
 }
 
 async function findProblems(
@@ -51,14 +61,22 @@ async function findProblems(
   settings: ProxySettings,
   controller: ControllerSettings,
 ): Promise<readonly PoolerProblem[]> {
-  const route = await findRoute(controller).catch((error: NoRouteError) => error);
-  if (route instanceof Error) {
+  const answers = await Promise.all(
+    controller.agents.map((agent) =>
+      findRoute({ ...controller, agents: [agent] }).catch((error: NoRouteError) => error),
+    ),
+  );
+  const route = bestInformed(answers.filter((answer): answer is Route => !(answer instanceof Error)));
+  if (route === undefined) {
+    const reasons = answers.flatMap((answer) => (answer instanceof Error ? answer.message : []));
     const fix = noAnswerHint(await findMoveOptions(settings));
-    return [{ level: "error", problem: `reaches no node: ${route.message.replaceAll("\n", "; ")}`, fix }];
+    return [{ level: "error", problem: `reaches no node: ${reasons.join("; ")}`, fix }];
   }
   const { primary } = route;
-  if (primary === null || route.status === "hold")
-    return [{ level: "error", problem: "finds no writable primary", fix: 'Run "pg_replica doctor" on a node.' }];
+  if (primary === null || route.status === "hold" || route.whyNoWrites !== undefined) {
+    const problem = `reaches its cluster, which accepts no writes: ${route.whyNoWrites ?? "it has no writable primary"}`;
+    return [{ level: "error", problem, fix: 'Run "pg_replica doctor" on a node.', isOfCluster: true }];
+  }
   const closed = await checkOwnAddresses(settings, 'Run "pg_replica proxy setup".');
   if (closed.length > 0) return closed;
   const source = await sourceAddress(`${bracketed(primary.host)}:${primary.port}`).catch(() => null);
