@@ -92,6 +92,39 @@ withMachines("the proxies on an application's host", () => {
     await production.waitForRows(sessions, "0");
   });
 
+  test("an installation updates the units that run its former commands, and no others", async () => {
+    const [own, units] = ["/var/lib/pg_replica-proxy", "/etc/systemd/system"];
+    await web.run(`mkdir -p ${units}; cp ${own}/*.service ${units}; cd ${units}
+      sed -i -E 's/ proxy (follow|check-machine) / pgbouncer \\1 /' pg_replica-*.service
+      grep -q ' pgbouncer follow ' pg_replica-pgbouncer-6432-follow.service
+      echo 'ExecStart=/opt/other/pg_replica pgbouncer follow --directory /other' > pg_replica-pgbouncer-7432-follow.service
+      ln -s /dev/null pg_replica-haproxy-7432.service
+      pg_replica proxy migrate
+      for unit in pg_replica-*-6432*.service; do cmp $unit ${own}/$unit; done
+      grep -q ' pgbouncer follow ' pg_replica-pgbouncer-7432-follow.service
+      rm pg_replica-*.service`);
+  });
+
+  test("doctor names a standalone PgBouncer that ignores the access rules, and its advice converts it", async () => {
+    const directory = "/var/lib/postgresql/pooler";
+    await production.run(`pg_replica proxy setup --no-start --directory ${directory} --user app --pool-mode session
+      cd ${directory}; rm proxy.json hba.conf haproxy.cfg
+      sed -i 's/^auth_type = .*/auth_type = scram-sha-256/; /^auth_hba_file/d' pgbouncer.ini
+      start() { setpriv --reuid postgres --regid postgres --init-groups "\${@:2}" &> /var/log/$1.log & echo $! > /run/$1.pid; }
+      start pg_replica-pgbouncer-6432 /usr/sbin/pgbouncer ${directory}/pgbouncer.ini
+      start pg_replica-pgbouncer-6432-follow pg_replica proxy follow --directory ${directory}`);
+    const pooled = askServer(urlAt(6432).replace("127.0.0.1", production.address));
+    await web.waitForCommand(pooled, RegExp(production.address));
+    const advice = `pg_replica proxy setup --directory ${directory}`;
+    await production.waitForCommand("pg_replica doctor || true", RegExp(`ignores the access rules[^]*"${advice}"`));
+    assert.match(await production.run(advice, refused), /--user or --all-users/);
+    assert.match(await production.run(`${advice} --user app`), /session pooling/);
+    await web.waitForCommand(pooled, RegExp(production.address));
+    await production.run(`sed -i '1i host all app ${web.address}/32 reject' ${await production.sql("SHOW hba_file")}`);
+    await production.sql("SELECT pg_reload_conf()");
+    await web.waitForCommand(`! ${pooled}`, /login rejected/);
+  });
+
   const blamesCluster = (cause: string) => new RegExp(`^The cluster behind proxy web:6432 does not work[^]*${cause}`);
   const doctor = "! pg_replica doctor";
 

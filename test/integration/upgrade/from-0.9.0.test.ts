@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { type ControllerSettings, readControllerSettings } from "../../../src/features/proxy/cli/directory/files.js";
-import { migrateUnits } from "../../../src/features/proxy/cli/directory/migration.js";
+import { migrateUnits } from "../../../src/features/proxy/cli/migration/migrate.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { waitFor } from "../../harness/wait.js";
 import { standing } from "../../support/checks.js";

@@ -113,7 +113,7 @@ function addHiddenCommands(proxy: Command, terminal: Terminal): void {
   proxy
     .command("migrate", { hidden: true })
     .description("update the installed units of an earlier release (started by an installation)")
-    .action(async () => (await import("./directory/migration.js")).migrateInstalledUnits());
+    .action(async () => (await import("./migration/migrate.js")).migrateInstalledUnits());
   const roles = "roles that may use the pooled address (default: POSTGRES_USER)";
   withProxyOptions(proxy.command("container", { hidden: true }), roles)
     .description("write the configuration of a proxy's container (started by the image's entry point)")

@@ -23,8 +23,8 @@ import {
   readControllerSettings,
   readIni,
 } from "../directory/files.js";
-import { migrateDirectory } from "../directory/migration.js";
 import { writePoolerTrust, writePublicCa } from "../directory/trust-files.js";
+import { migrateDirectory } from "../migration/migrate.js";
 import { NodeAddresses } from "../nodes/addresses.js";
 import { agentOnThisMachine } from "../nodes/machine-node.js";
 import { agentHost, findRoute, pollRoute, RevokedKeyError, routePoller } from "../nodes/route-client.js";

@@ -10,8 +10,8 @@ import { unitDirectory } from "../../../../cli/setup/debian-habits.js";
 import { runSystemCommand } from "../../../../cli/setup/host.js";
 import { hasSystemd } from "../../../../cli/setup/runner.js";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
+import { poolerPaths, versionIni } from "../directory/files.js";
 import { unitProgram } from "../processes/services.js";
-import { poolerPaths, versionIni } from "./files.js";
 
 /** Up to 0.9.0, these commands belonged to `pg_replica pgbouncer`. The second group is the program's file. */
 const formerCommand = /^(Exec\w+=(?:.* )?"?([^\s"]+)"?) "?pgbouncer"?(?= "?(?:follow|check-machine)\b)/gm;
