@@ -15,6 +15,7 @@
 #include "fence/arrivals.h"
 #include "fence/dependents.h"
 #include "fence/lapse.h"
+#include "fence/lost_commits.h"
 #include "fence/marker_parking.h"
 #include "fence/stall.h"
 #include "shared_memory.h"
@@ -38,6 +39,7 @@ request_shared_memory(void)
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_lapse_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_lapse_stats_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_stall_size()));
+	RequestAddinShmemSpace(MAXALIGN(pg_replica_lost_commits_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_dependents_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_sync_list_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_arrivals_size()));
@@ -61,6 +63,7 @@ create_shared_memory(void)
 	pg_replica_lapse_attach();
 	pg_replica_lapse_stats_attach();
 	pg_replica_stall_attach();
+	pg_replica_lost_commits_attach();
 	pg_replica_dependents_attach();
 	pg_replica_sync_list_attach();
 	pg_replica_arrivals_attach();

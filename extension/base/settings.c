@@ -12,6 +12,7 @@
 
 bool		pg_replica_enabled = true;
 int			pg_replica_synchronous = SYNCHRONOUS_QUORUM;
+bool		pg_replica_honor_synchronous_commit = false;
 char	   *pg_replica_replication_user = NULL;
 char	   *pg_replica_state_dir = NULL;
 int			pg_replica_lease_wait_ms = 10000;

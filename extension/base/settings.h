@@ -12,6 +12,7 @@
 
 extern bool pg_replica_enabled;
 extern int	pg_replica_synchronous;
+extern bool pg_replica_honor_synchronous_commit;
 extern char *pg_replica_replication_user;
 extern char *pg_replica_state_dir;
 extern int	pg_replica_lease_wait_ms;

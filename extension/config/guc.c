@@ -528,6 +528,17 @@ define_string(const char *name, const char *description, const char *details, ch
 	DefineCustomStringVariable(name, description, details, variable, initial, context, flags, check, NULL, NULL);
 }
 
+/* Refuses to exempt a whole server, which would report quorum mode and yet might protect no commit. */
+static bool
+check_honor_synchronous_commit(bool *value, void **extra, GucSource source)
+{
+	if (!*value || (source != PGC_S_FILE && source != PGC_S_ARGV))
+		return true;
+	GUC_check_errdetail("It cannot be turned on for the whole server.");
+	GUC_check_errhint("Use ALTER ROLE or ALTER DATABASE.");
+	return false;
+}
+
 static void
 define_identity(void)
 {
@@ -653,6 +664,11 @@ define_failover(void)
 							"Does not apply if the primary has released its lease or is known to be down. 0 replaces it as soon "
 							"as the lease has timed out. A number without a unit is in milliseconds.",
 							&pg_replica_failover_delay_ms, 4000, 0, 3600000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
+	DefineCustomBoolVariable("pg_replica.honor_synchronous_commit",
+							 "Lets values of synchronous_commit below \"on\" keep their meaning in quorum mode.",
+							 "A failover can lose the commits that are made with such a value. Set it for a role or a database.",
+							 &pg_replica_honor_synchronous_commit, false, PGC_SUSET, GUC_DISALLOW_IN_FILE,
+							 check_honor_synchronous_commit, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.lease_wait",
 							"How long writes and new connections wait for the renewal of a lease that has timed out.",
 							"In quorum mode, reads wait too. After this time, or as soon as the node learns that it is being "

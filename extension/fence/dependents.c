@@ -8,8 +8,8 @@
  * it once the server is fenced, that is, when the lease has ended and clients no longer wait for a renewal. A session that
  * begins on a fenced server is told that it is on a standby, and reads freely.
  *
- * The sweep also ends commits that wait for a standby. Such a commit is "cut short": PostgreSQL makes it visible and delivers its
- * notifications, although no standby may have it.
+ * The sweep, like a shutdown, also ends commits that wait for a standby (termination.c). Such a commit is "cut short": PostgreSQL
+ * makes it visible and delivers its notifications, although no standby may have it.
  *
  * For example, a primary is cut off while a payment commits, and its successor never gets that payment. No dependent may see it:
  *
@@ -46,7 +46,9 @@
 typedef struct DependentsShared
 {
 	pg_atomic_uint32 sweeps;	/* how many have begun */
-	pg_atomic_uint64 cut_short; /* the end of the last commit that the fence has cut short, or 0 */
+	pg_atomic_uint32 is_sweeping;	/* from a sweep's beginning until the lease returns */
+	pg_atomic_uint32 cutting_short; /* how many commits are being cut short, and have yet to report their ends */
+	pg_atomic_uint64 cut_short; /* the end of the last commit that was cut short, or 0 */
 
 	/* Each dependent's PID, by the index of its PGPROC. Client backends have the first max_connections of those. */
 	pg_atomic_uint32 pids[FLEXIBLE_ARRAY_MEMBER];
@@ -83,6 +85,8 @@ pg_replica_dependents_attach(void)
 	if (found)
 		return;
 	pg_atomic_init_u32(&shared->sweeps, 0);
+	pg_atomic_init_u32(&shared->is_sweeping, 0);
+	pg_atomic_init_u32(&shared->cutting_short, 0);
 	pg_atomic_init_u64(&shared->cut_short, InvalidXLogRecPtr);
 	for (int i = 0; i < MaxConnections; i++)
 		pg_atomic_init_u32(&shared->pids[i], 0);
@@ -146,7 +150,8 @@ is_exempt(void)
 	/* Exempt a superuser only on a Unix socket or in psql, because many applications log in as one. */
 	if (superuser_arg(role))
 		return MyProcPort->laddr.addr.ss_family == AF_UNIX || strcmp(name, "psql") == 0;
-	return is_member_of_role(role, get_role_oid("pg_monitor", false));
+	/* Membership alone is not enough. From version 16 on, whoever creates a role is its member, without any of its rights. */
+	return has_privs_of_role(role, get_role_oid("pg_monitor", false));
 }
 
 /*
@@ -180,24 +185,41 @@ pg_replica_reads_need_lease(void)
 	return dependence == DEPENDENCE_ON_LEASE && pg_replica_in_quorum_mode();
 }
 
-/* Records the end of a commit whose wait for the standbys the fence ends. The position only advances. */
+/* Announces that this process's commit may become visible unconfirmed. Safe in a signal handler. */
 void
-pg_replica_note_cut_short(XLogRecPtr end)
+pg_replica_begin_cut_short(void)
+{
+	pg_atomic_fetch_add_u32(&shared->cutting_short, 1);
+}
+
+/* Replaces that announcement with the commit's end, which is invalid after an abort. The recorded position only advances. */
+void
+pg_replica_end_cut_short(XLogRecPtr end)
 {
 	uint64		known = pg_atomic_read_u64(&shared->cut_short);
 
+	/* Nothing was promised for a commit in asynchronous mode. */
+	if ((uint32) pg_replica_published_promise() == 0)
+		end = InvalidXLogRecPtr;
 	/* A failed exchange updates `known`. */
 	while (known < end && !pg_atomic_compare_exchange_u64(&shared->cut_short, &known, end))
 		;
+	pg_atomic_fetch_sub_u32(&shared->cutting_short, 1);
 }
 
-/* True if a commit that the fence has cut short may be visible, and a failover could still lose it. */
+/* True if a commit that was cut short may be visible, and a failover could still lose it. */
 static bool
 has_unconfirmed_commit(void)
 {
-	XLogRecPtr	end = pg_atomic_read_u64(&shared->cut_short);
+	XLogRecPtr	end;
 
-	return end != InvalidXLogRecPtr && (uint32) pg_replica_published_promise() > 0 && !pg_replica_is_confirmed(end);
+	if ((uint32) pg_replica_published_promise() == 0)
+		return false;
+	if (pg_atomic_read_u32(&shared->cutting_short) > 0)
+		return true;
+	pg_read_barrier();
+	end = pg_atomic_read_u64(&shared->cut_short);
+	return end != InvalidXLogRecPtr && !pg_replica_is_confirmed(end);
 }
 
 /*
@@ -246,12 +268,26 @@ pg_replica_await_readable(FenceState state)
 TransactionId
 pg_replica_begin_sweep(void)
 {
+	pg_atomic_write_u32(&shared->is_sweeping, true);
 	pg_atomic_fetch_add_u32(&shared->sweeps, 1);
 #if PG_VERSION_NUM >= 140000
 	return ReadNextTransactionId();
 #else
 	return ReadNewTransactionId();
 #endif
+}
+
+void
+pg_replica_end_sweep(void)
+{
+	if (pg_replica_is_sweeping())
+		pg_atomic_write_u32(&shared->is_sweeping, false);
+}
+
+bool
+pg_replica_is_sweeping(void)
+{
+	return pg_atomic_read_u32(&shared->is_sweeping);
 }
 
 /*
@@ -284,7 +320,6 @@ pg_replica_sweep(TransactionId horizon)
 
 		if (pid <= 0 || pid == MyProcPid || !(is_dependent || has_written_before(proc, horizon)))
 			continue;
-		pg_replica_note_cut_short(proc->waitLSN);
 		if (kill(pid, SIGTERM) == 0)
 			count++;
 	}

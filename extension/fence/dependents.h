@@ -21,11 +21,14 @@ extern void pg_replica_update_dependence(void);
 extern bool pg_replica_session_was_ended(void);
 extern bool pg_replica_reads_need_lease(void);
 extern bool pg_replica_await_readable(FenceState state);
-extern void pg_replica_note_cut_short(XLogRecPtr end);
+extern void pg_replica_begin_cut_short(void);
+extern void pg_replica_end_cut_short(XLogRecPtr end);
+extern bool pg_replica_is_sweeping(void);
 
 /* For the supervisor. */
 extern TransactionId pg_replica_begin_sweep(void);
 extern int	pg_replica_sweep(TransactionId horizon);
+extern void pg_replica_end_sweep(void);
 
 #pragma GCC visibility pop
 

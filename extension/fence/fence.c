@@ -37,6 +37,9 @@
 #include "nodes/parsenodes.h"
 #include "parser/parsetree.h"
 #include "replication/logicalworker.h"
+#include "replication/syncrep.h"
+#include "replication/walsender.h"
+#include "storage/ipc.h"
 #include "storage/latch.h"
 #include "tcop/dest.h"
 #include "tcop/pquery.h"
@@ -57,8 +60,10 @@
 #include "fence/lapse.h"
 #include "fence/lost_commits.h"
 #include "fence/marker_guard.h"
+#include "fence/quorum.h"
 #include "fence/repair.h"
 #include "fence/sessions.h"
+#include "fence/stall.h"
 
 #define LEASE_ENDED "the lease expired during a commit"
 
@@ -78,6 +83,7 @@ typedef struct TransactionFacts
 	bool		has_effect;		/* it performed a write that may not need an XID */
 	bool		beyond_temporary;	/* it may have changed more than temporary tables */
 	bool		changes_rows;	/* it ran DML on WAL-logged tables, even if no row matched */
+	bool		has_passed_hold;	/* its commit has been considered for the hold of stall.c */
 	bool		had_id;			/* it had an XID when its commit was checked */
 	bool		must_be_acknowledged;	/* the lease must be checked again before the reply */
 	bool		is_marker;		/* it is in the marker session; set while catalogs are readable */
@@ -120,6 +126,24 @@ refuse(FenceState state, const char *what)
 }
 
 /*
+ * Holds the commit during a stall, unless it would not wait for a standby anyway. A transaction is considered only once, because
+ * a foreign server may have committed its half since.
+ */
+void
+pg_replica_hold_commit(XactEvent event)
+{
+	bool		has_record = event == XACT_EVENT_PRE_PREPARE ||
+		(XactLastRecEnd != InvalidXLogRecPtr && TransactionIdIsValid(GetTopTransactionIdIfAny()));
+
+	if (transaction.has_passed_hold || !(has_record || transaction.changes_rows))
+		return;
+	transaction.has_passed_hold = true;
+	if (pg_replica_is_stalled() && !proc_exit_inprogress &&
+		(pg_replica_commit_is_covered() || (pg_replica_commit_is_relaxed() && has_record && SyncRepRequested())))
+		pg_replica_await_end_of_stall();
+}
+
+/*
  * Checks the lease before a foreign server commits. PostgreSQL calls the most recently registered transaction callback first,
  * so postgres_fdw would commit remotely before our usual check. A refusal would then roll back only the local half of the
  * transaction. This callback is registered after that of postgres_fdw, in the few sessions that need it.
@@ -127,8 +151,10 @@ refuse(FenceState state, const char *what)
 static void
 check_before_remote_commit(XactEvent event, void *arg)
 {
-	if (event == XACT_EVENT_PRE_COMMIT)
-		check_commit("COMMIT");
+	if (event != XACT_EVENT_PRE_COMMIT)
+		return;
+	pg_replica_hold_commit(event);
+	check_commit("COMMIT");
 }
 
 /* ---- statements ---- */
@@ -324,6 +350,8 @@ executor_start(QueryDesc *query, int eflags)
 		/* Read-only mode blocks row locks, nextval() and writes inside functions. */
 		become_read_only();
 	}
+	if ((writes || statement->rowMarks != NIL) && pg_replica_is_stalled())
+		pg_replica_watch_client();
 	FAULT_POINT("statement_checked");
 	if (previous_executor_start)
 		previous_executor_start(query, eflags);
@@ -452,7 +480,8 @@ check_utility(const Node *statement)
 		return;
 	pg_replica_guard_marker(statement);
 	state = check_statement();
-	if (state != FENCE_CLEAR && IsA(statement, TransactionStmt) && ((const TransactionStmt *) statement)->kind == TRANS_STMT_COMMIT)
+	if (IsA(statement, TransactionStmt) && ((const TransactionStmt *) statement)->kind == TRANS_STMT_COMMIT &&
+		(state != FENCE_CLEAR || pg_replica_is_stalled()))
 	{
 		/*
 		 * Make our callback the newest, so that it runs first. This also covers the remote writes that no plan shows,
@@ -601,6 +630,7 @@ check_commit(const char *what)
 		state = pg_replica_await_lease(state);
 		if (state != FENCE_CLEAR)
 			refuse(state, what);
+		pg_replica_restart_commit_clock();
 	}
 	transaction.must_be_acknowledged = true;
 	transaction.is_housekeeping = pg_replica_is_housekeeping();

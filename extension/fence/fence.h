@@ -16,6 +16,9 @@ typedef void (*TablespaceCheck) (const CreateTableSpaceStmt *create);
 extern void pg_replica_install_statement_fence(TablespaceCheck check);
 extern void pg_replica_fence_event(XactEvent event);
 
+/* Called before a commit or a PREPARE. May wait, and may throw. */
+extern void pg_replica_hold_commit(XactEvent event);
+
 /* Called before a writing function runs. Refuses the call, makes the transaction read-only, or records the write. */
 extern void pg_replica_check_function(const char *name, bool checks_read_only);
 

@@ -12,7 +12,9 @@
  */
 #include "postgres.h"
 
+#include <fcntl.h>
 #include <signal.h>
+#include <unistd.h>
 
 #include "access/xact.h"
 #include "miscadmin.h"
@@ -100,21 +102,29 @@ pg_replica_is_foreign_worker(void)
 
 /*
  * Reads the postmaster's lock file, for processes in which CHECK_FOR_INTERRUPTS() would miss a shutdown. Many workers block
- * SIGTERM or only set a private flag, an exiting backend ignores it, and WAL senders do not get it. AllocateFile() could throw.
+ * SIGTERM or only set a private flag, an exiting backend ignores it, and WAL senders do not get it. Safe in a signal handler.
  */
 bool
 pg_replica_server_is_stopping(void)
 {
-	FILE	   *file = fopen("postmaster.pid", "r");
-	char		line[MAXPGPATH + 1];
-	int			number = 0;
+	char		text[3 * MAXPGPATH];
+	int			fd = open("postmaster.pid", O_RDONLY);
+	ssize_t		length;
+	const char *line = text;
 
-	if (file == NULL)
+	if (fd < 0)
 		return false;
-	while (number < LOCK_FILE_LINE_PM_STATUS && fgets(line, sizeof(line), file) != NULL)
-		number++;
-	fclose(file);
-	return number == LOCK_FILE_LINE_PM_STATUS && strncmp(line, PM_STATUS_STOPPING, strlen(PM_STATUS_STOPPING)) == 0;
+	length = read(fd, text, sizeof(text) - 1);
+	close(fd);
+	text[Max(length, 0)] = '\0';
+	for (int number = 1; number < LOCK_FILE_LINE_PM_STATUS; number++)
+	{
+		line = strchr(line, '\n');
+		if (line == NULL)
+			return false;
+		line++;
+	}
+	return strncmp(line, PM_STATUS_STOPPING, strlen(PM_STATUS_STOPPING)) == 0;
 }
 
 /*
@@ -166,11 +176,13 @@ pg_replica_may_await_lease(void)
  * Raises the error of statement_timeout if that has passed. PostgreSQL stops the statement's timer before it commits,
  * so a wait at that point has to watch the time itself.
  */
-static void
-check_statement_timeout(void)
+void
+pg_replica_check_statement_timeout(void)
 {
 	TimestampTz start = Max(GetCurrentStatementStartTimestamp(), get_timeout_start_time(STATEMENT_TIMEOUT));
 
+	if (MyProcPort == NULL || am_walsender || InterruptHoldoffCount != 0 || QueryCancelHoldoffCount != 0)
+		return;
 	if (StatementTimeout > 0 && !get_timeout_active(STATEMENT_TIMEOUT) &&
 		TimestampDifferenceExceeds(start, GetCurrentTimestamp(), StatementTimeout))
 		ereport(ERROR,
@@ -194,8 +206,7 @@ pg_replica_await_lease_until(FenceState state, uint64 limit_ns)
 			break;
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
-		if (MyProcPort != NULL && !am_walsender && InterruptHoldoffCount == 0 && QueryCancelHoldoffCount == 0)
-			check_statement_timeout();
+		pg_replica_check_statement_timeout();
 		state = pg_replica_fence_state(false);
 	}
 	/* Set the latch again, because the loop may have consumed a wakeup that was meant for the caller. */

@@ -24,6 +24,8 @@ extern FenceState pg_replica_await_lease(FenceState state);
 extern FenceState pg_replica_await_lease_until(FenceState state, uint64 limit_ns);
 extern FenceState pg_replica_await_lease_to_reply(FenceState state, bool statement_is_done);
 
+extern void pg_replica_check_statement_timeout(void);
+
 /* The supervisor calls this after each change of the lease. */
 extern void pg_replica_wake_lease_waiters(void);
 

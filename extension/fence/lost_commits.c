@@ -16,9 +16,11 @@
 #include "catalog/pg_control.h"
 #include "common/controldata_utils.h"
 #include "miscadmin.h"
+#include "port/atomics.h"
 #include "replication/logicalworker.h"
 #include "storage/fd.h"
 #include "storage/ipc.h"
+#include "storage/shmem.h"
 
 #include "base/lease.h"
 #include "base/settings.h"
@@ -26,8 +28,29 @@
 
 /* The file, in the state directory, that has the token under which a commit was last acknowledged without a flush. */
 #define UNFLUSHED_FILE "unflushed-commits"
-/* A fixed length lets each backend overwrite the file in place. */
-#define UNFLUSHED_LENGTH 48
+/* Likewise, the token under which a relaxed commit (quorum.c) was last made. */
+#define RELAXED_FILE "relaxed-commits"
+/* A fixed length lets each backend overwrite these files in place. */
+#define TOKEN_FILE_LENGTH 48
+
+static pg_atomic_uint32 *has_relaxed = NULL;
+
+Size
+pg_replica_lost_commits_size(void)
+{
+	return sizeof(pg_atomic_uint32);
+}
+
+/* The caller holds AddinShmemInitLock. */
+void
+pg_replica_lost_commits_attach(void)
+{
+	bool		found;
+
+	has_relaxed = ShmemInitStruct("pg_replica relaxed commits", pg_replica_lost_commits_size(), &found);
+	if (!found)
+		pg_atomic_init_u32(has_relaxed, false);
+}
 
 /*
  * Writes an empty WAL record with this transaction's XID, which tells the agent not to count its commit. Replay and
@@ -44,34 +67,33 @@ mark_as_unacknowledged(void)
 }
 
 /*
- * Records the current token in UNFLUSHED_FILE. Each session reads the file once for each token, and only the first one
+ * Records the current token in a file. Each session reads the file once for each token, and only the first one
  * writes it. A failure must not fail the commit.
  */
 static void
-note_unflushed_commit(void)
+note_token(const char *file, uint64 *noted_version)
 {
-	static uint64 noted_version = PG_UINT64_MAX;
 	PgReplicaToken token;
-	char		wanted[UNFLUSHED_LENGTH + 1];
-	char		found[UNFLUSHED_LENGTH];
+	char		wanted[TOKEN_FILE_LENGTH + 1];
+	char		found[TOKEN_FILE_LENGTH];
 	char	   *directory;
 	int			fd;
 
-	if (noted_version == pg_replica_token_version())
+	if (*noted_version == pg_replica_token_version())
 		return;
-	noted_version = pg_replica_token_version();
+	*noted_version = pg_replica_token_version();
 	token = pg_replica_lease_read().token;
-	snprintf(wanted, sizeof(wanted), "%-*s\n", UNFLUSHED_LENGTH - 1,
+	snprintf(wanted, sizeof(wanted), "%-*s\n", TOKEN_FILE_LENGTH - 1,
 			 psprintf(UINT64_FORMAT "." UINT64_FORMAT, token.term, token.index));
 	directory = pg_replica_state_directory();
-	fd = OpenTransientFile(psprintf("%s/" UNFLUSHED_FILE, directory), O_RDWR | O_CREAT | PG_BINARY);
-	if (fd < 0 || read(fd, found, UNFLUSHED_LENGTH) != UNFLUSHED_LENGTH || memcmp(found, wanted, UNFLUSHED_LENGTH) != 0)
+	fd = OpenTransientFile(psprintf("%s/%s", directory, file), O_RDWR | O_CREAT | PG_BINARY);
+	if (fd < 0 || read(fd, found, TOKEN_FILE_LENGTH) != TOKEN_FILE_LENGTH || memcmp(found, wanted, TOKEN_FILE_LENGTH) != 0)
 	{
-		if (fd < 0 || pwrite(fd, wanted, UNFLUSHED_LENGTH, 0) != UNFLUSHED_LENGTH || pg_fsync(fd) != 0)
+		if (fd < 0 || pwrite(fd, wanted, TOKEN_FILE_LENGTH, 0) != TOKEN_FILE_LENGTH || pg_fsync(fd) != 0)
 			ereport(LOG,
 					(errcode_for_file_access(),
-					 errmsg("pg_replica: could not write file \"%s/%s\": %m", directory, UNFLUSHED_FILE),
-					 errdetail("After a crash, the number of lost commits could be too low.")));
+					 errmsg("pg_replica: could not write file \"%s/%s\": %m", directory, file),
+					 errdetail("After a failover, the number of lost commits could be too low.")));
 		else
 			(void) fsync_fname_ext(directory, true, false, LOG);
 	}
@@ -82,6 +104,8 @@ note_unflushed_commit(void)
 void
 pg_replica_before_commit(bool is_housekeeping)
 {
+	static uint64 noted_version = PG_UINT64_MAX;
+
 	/* Skip a transaction that wrote no WAL, and so changed nothing that a standby would get. */
 	if (XactLastRecEnd == InvalidXLogRecPtr)
 		return;
@@ -90,7 +114,23 @@ pg_replica_before_commit(bool is_housekeeping)
 		mark_as_unacknowledged();
 	/* A subscription's asynchronous commits do not count, because it confirms only what is flushed. */
 	else if (synchronous_commit == SYNCHRONOUS_COMMIT_OFF && !IsLogicalWorker())
-		note_unflushed_commit();
+		note_token(UNFLUSHED_FILE, &noted_version);
+}
+
+void
+pg_replica_note_relaxed_commit(void)
+{
+	static uint64 noted_version = PG_UINT64_MAX;
+
+	if (!pg_replica_has_relaxed_commits())
+		(void) pg_atomic_exchange_u32(has_relaxed, true);
+	note_token(RELAXED_FILE, &noted_version);
+}
+
+bool
+pg_replica_has_relaxed_commits(void)
+{
+	return pg_atomic_read_u32(has_relaxed);
 }
 
 /*

@@ -4,12 +4,16 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
+#include "replication/logicalworker.h"
 #include "replication/syncrep.h"
 #include "replication/walsender_private.h"
 #include "storage/lwlock.h"
 
 #include "base/lease.h"
 #include "base/settings.h"
+#include "fence/fence_state.h"
+#include "fence/own_logins.h"
 #include "fence/quorum.h"
 
 /*
@@ -21,6 +25,25 @@ pg_replica_in_quorum_mode(void)
 {
 	return pg_replica_cluster_mode() == SYNCHRONOUS_QUORUM || pg_replica_required_standbys > 0 ||
 		(uint32) pg_replica_published_promise() > 0;
+}
+
+/* True if this session asks for less than `on`, and a superuser has allowed that. Such a commit is called relaxed. */
+bool
+pg_replica_commit_is_relaxed(void)
+{
+	return pg_replica_honor_synchronous_commit && synchronous_commit < SYNCHRONOUS_COMMIT_ON;
+}
+
+/*
+ * True if quorum mode covers this process's commit. It does not cover autovacuum, which has no client, subscription workers,
+ * whose confirmations wait instead (feedback.c), or the agent's sessions and pg_rewind's (own_logins.c), which must work
+ * while a standby is missing.
+ */
+bool
+pg_replica_commit_is_covered(void)
+{
+	return !pg_replica_is_housekeeping() && !IsLogicalWorker() && !pg_replica_own_commit_is_local() &&
+		!pg_replica_commit_is_relaxed();
 }
 
 /*

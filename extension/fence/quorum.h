@@ -10,6 +10,8 @@
 #pragma GCC visibility push(hidden)
 
 extern bool pg_replica_in_quorum_mode(void);
+extern bool pg_replica_commit_is_relaxed(void);
+extern bool pg_replica_commit_is_covered(void);
 extern bool pg_replica_is_confirmed(XLogRecPtr lsn);
 
 #pragma GCC visibility pop

@@ -1,24 +1,58 @@
 /*
  * stall.c
- *		Measures how long commits have waited for the standbys.
+ *		Keeps commits that wait for the standbys from filling the server.
+ *
+ * Once its record is written, a commit can only wait, even if its client has gone. An application that gives up on each request
+ * and sends the next would soon use up max_connections. So when a commit has waited for STALL_MS, new commits are held before
+ * their records, where they can still roll back.
+ *
+ * A stall is not a state that somebody must end. It is derived from the processes that are waiting at this moment, so it is
+ * over as soon as they have been confirmed, released or ended. The hold permits nothing: a commit that passes it waits as usual.
  */
 #include "postgres.h"
 
+#include <poll.h>
+
+#include "access/xact.h"
+#include "libpq/libpq-be.h"
 #include "miscadmin.h"
+#include "pgstat.h"
 #include "port/atomics.h"
 #include "postmaster/autovacuum.h"
 #include "replication/syncrep.h"
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
+#include "storage/ipc.h"
+#include "storage/latch.h"
 #include "storage/proc.h"
 #include "storage/shmem.h"
+#include "tcop/tcopprot.h"
+#include "utils/guc.h"
+#include "utils/timeout.h"
 
 #include "base/common.h"
 #include "base/lease.h"
+#include "fence/lapse.h"
 #include "fence/stall.h"
 
-/* When each process began its commit, by CLOCK_BOOTTIME, or 0. The index is that of its PGPROC. */
-static pg_atomic_uint64 *began_ns = NULL;
+#define STALL_MS 3000
+/* A held commit observes statement_timeout only once the stall is this old, so that a short outage causes no error. */
+#define SHORT_OUTAGE_MS 5000
+#define RECHECK_MS 50
+
+/* All times are by CLOCK_BOOTTIME. */
+typedef struct StallShared
+{
+	/* No stall can begin before this time. It spares almost every commit a scan of the processes. */
+	pg_atomic_uint64 clear_until_ns;
+	char		padding[PG_CACHE_LINE_SIZE];
+
+	/* When each process began its commit, or 0, by the index of its PGPROC. */
+	pg_atomic_uint64 began_ns[FLEXIBLE_ARRAY_MEMBER];
+} StallShared;
+
+static StallShared *shared = NULL;
+static bool clock_is_running = false;
 
 /* Returns MaxBackends, which before version 15 is not yet set when a library requests shared memory. */
 static int
@@ -34,7 +68,7 @@ max_backends(void)
 Size
 pg_replica_stall_size(void)
 {
-	return mul_size(max_backends(), sizeof(pg_atomic_uint64));
+	return add_size(offsetof(StallShared, began_ns), mul_size(max_backends(), sizeof(pg_atomic_uint64)));
 }
 
 /* The caller holds AddinShmemInitLock. */
@@ -43,21 +77,42 @@ pg_replica_stall_attach(void)
 {
 	bool		found;
 
-	began_ns = ShmemInitStruct("pg_replica stall", pg_replica_stall_size(), &found);
-	for (int i = 0; !found && i < max_backends(); i++)
-		pg_atomic_init_u64(&began_ns[i], 0);
+	shared = ShmemInitStruct("pg_replica stall", pg_replica_stall_size(), &found);
+	if (found)
+		return;
+	pg_atomic_init_u64(&shared->clear_until_ns, 0);
+	for (int i = 0; i < max_backends(); i++)
+		pg_atomic_init_u64(&shared->began_ns[i], 0);
+}
+
+/* ---- how long commits have waited ---- */
+
+static pg_atomic_uint64 *
+own_clock(void)
+{
+	return &shared->began_ns[MyProc - ProcGlobal->allProcs];
 }
 
 void
 pg_replica_start_commit_clock(void)
 {
-	pg_atomic_write_u64(&began_ns[MyProc - ProcGlobal->allProcs], pg_replica_boottime_ns());
+	clock_is_running = true;
+	pg_atomic_write_u64(own_clock(), pg_replica_boottime_ns());
+}
+
+void
+pg_replica_restart_commit_clock(void)
+{
+	if (clock_is_running)
+		pg_replica_start_commit_clock();
 }
 
 void
 pg_replica_stop_commit_clock(void)
 {
-	pg_atomic_write_u64(&began_ns[MyProc - ProcGlobal->allProcs], 0);
+	if (clock_is_running)
+		pg_atomic_write_u64(own_clock(), 0);
+	clock_is_running = false;
 }
 
 /* A commit that waits only for replay, under remote_apply, does not count. It says nothing about the other commits. */
@@ -67,17 +122,82 @@ waits_for_flush(volatile PGPROC *proc)
 	return proc->syncRepState == SYNC_REP_WAITING && proc->waitLSN > *(volatile XLogRecPtr *) &WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH];
 }
 
+/* Also renews clear_until_ns, which considers every commit in progress, because any of them may be about to wait. */
 int64
 pg_replica_oldest_wait_ms(void)
 {
-	uint64		oldest_ns = PG_UINT64_MAX;
+	uint64		now_ns = pg_replica_boottime_ns();
+	uint64		earliest_ns = now_ns;
+	int64		oldest_ms = -1;
 
 	for (int i = 0; i < MaxBackends; i++)
 	{
-		uint64		since_ns = pg_atomic_read_u64(&began_ns[i]);
+		uint64		began_ns = Min(pg_atomic_read_u64(&shared->began_ns[i]), now_ns);
 
-		if (since_ns != 0 && waits_for_flush(&ProcGlobal->allProcs[i]))
-			oldest_ns = Min(oldest_ns, since_ns);
+		if (began_ns == 0)
+			continue;
+		earliest_ns = Min(earliest_ns, began_ns);
+		if (waits_for_flush(&ProcGlobal->allProcs[i]))
+			oldest_ms = Max(oldest_ms, (int64) ((now_ns - began_ns) / NANOS_PER_MILLI));
 	}
-	return oldest_ns == PG_UINT64_MAX ? -1 : (int64) ((pg_replica_boottime_ns() - oldest_ns) / NANOS_PER_MILLI);
+	pg_atomic_write_u64(&shared->clear_until_ns, earliest_ns + STALL_MS * NANOS_PER_MILLI);
+	return oldest_ms;
+}
+
+/* Workers are not held. Their number is limited, and nobody abandons their requests. */
+bool
+pg_replica_is_stalled(void)
+{
+	return MyProcPort != NULL && pg_replica_boottime_ns() >= pg_atomic_read_u64(&shared->clear_until_ns) &&
+		pg_replica_oldest_wait_ms() >= STALL_MS;
+}
+
+/* ---- the hold ---- */
+
+/* Unlike a read, POLLRDHUP also sees an end that follows unread messages, such as the client's Terminate. */
+static bool
+client_has_gone(void)
+{
+	struct pollfd client = {MyProcPort->sock, POLLRDHUP, 0};
+
+	return poll(&client, 1, 0) > 0;
+}
+
+void
+pg_replica_await_end_of_stall(void)
+{
+	int64		stall_ms;
+
+	ereport(NOTICE,
+			(errmsg("pg_replica: this commit is held, because the standbys are not confirming earlier commits"),
+			 errdetail("It continues when they do. Until then, a cancel, a timeout or a disconnection rolls the transaction back."),
+			 errhint("Run pg_replica doctor to find the cause.")));
+	while ((stall_ms = pg_replica_oldest_wait_ms()) >= STALL_MS && INTERRUPTS_CAN_BE_PROCESSED())
+	{
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, RECHECK_MS, WAIT_EVENT_SYNC_REP);
+		ResetLatch(MyLatch);
+		if (client_has_gone())
+			ClientConnectionLost = InterruptPending = true;
+		CHECK_FOR_INTERRUPTS();
+		if (stall_ms >= SHORT_OUTAGE_MS)
+			pg_replica_check_statement_timeout();
+	}
+	/* Set the latch again, because the loop may have consumed a wakeup that was meant for the caller. */
+	SetLatch(MyLatch);
+}
+
+/*
+ * The waiting commits keep their locks, so abandoned requests for the same rows never reach the hold. PostgreSQL can watch their
+ * clients from version 14 on.
+ */
+void
+pg_replica_watch_client(void)
+{
+#if PG_VERSION_NUM >= 140000
+	if (client_connection_check_interval > 0 || IsInParallelMode())
+		return;
+	(void) set_config_option("client_connection_check_interval", "250", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true,
+							 ERROR, false);
+	enable_timeout_after(CLIENT_CONNECTION_CHECK_TIMEOUT, client_connection_check_interval);
+#endif
 }

@@ -9,8 +9,8 @@
  *
  * - Before the wait, synchronous_commit is raised to `on` for the transaction. A list that requires fewer standbys than
  *   the cluster has promised is rejected while the transaction can still roll back.
- * - During the wait, SIGINT is blocked, which covers query cancel, statement_timeout and lock_timeout. Termination,
- *   shutdown and postmaster death still end the wait, but PostgreSQL then closes the connection.
+ * - During the wait, SIGINT is blocked, which covers query cancel, statement_timeout and lock_timeout. Termination is
+ *   deferred (termination.c). A shutdown, the sweep and postmaster death still end the wait, and close the connection.
  * - After the wait, the confirmed position is read from shared memory. If the commit is unconfirmed for any reason, the
  *   connection closes and the client must treat the outcome as unknown.
  *
@@ -18,9 +18,7 @@
  * XACT_EVENT_PREPARE callbacks run. A prepared transaction is finished under its own XID, which no callback sees, so it
  * is handled around the utility statement.
  *
- * None of this applies in asynchronous mode, to autovacuum, which has no client, to subscription workers, whose
- * confirmations wait instead (feedback.c), or to the agent's sessions and pg_rewind's (own_logins.c), which must work
- * while a standby is missing.
+ * None of this applies in asynchronous mode, or to the commits that quorum.c does not cover.
  */
 #include "postgres.h"
 
@@ -29,11 +27,10 @@
 #include "access/transam.h"
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "access/xlog_internal.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
 #include "port/atomics.h"
-#include "postmaster/autovacuum.h"
-#include "replication/logicalworker.h"
 #include "replication/syncrep.h"
 #include "replication/walsender.h"
 #include "storage/ipc.h"
@@ -50,20 +47,14 @@
 #include "base/fault_points.h"
 #include "base/lease.h"
 #include "base/settings.h"
-#include "fence/dependents.h"
 #include "fence/fence.h"
 #include "fence/fence_state.h"
-#include "fence/own_logins.h"
+#include "fence/lost_commits.h"
 #include "fence/quorum.h"
 #include "fence/repair.h"
 #include "fence/stall.h"
 #include "fence/sync_wait.h"
-
-#if PG_VERSION_NUM >= 170000
-#define is_autovacuum_worker() AmAutoVacuumWorkerProcess()
-#else
-#define is_autovacuum_worker() IsAutoVacuumWorkerProcess()
-#endif
+#include "fence/termination.h"
 
 /* How long to wait for a list that this backend has read to take effect. */
 #define LIST_TIMEOUT_MS 2000
@@ -80,6 +71,9 @@ static int	required_at_start = 0;
  */
 static bool may_be_promised = false;
 
+/* True while this process finishes a prepared transaction, which the abort of its own transaction does not undo. */
+static bool is_finishing_prepared = false;
+
 /* Whether cancels are held back, whether this module blocked SIGINT to do so, and whether one was already pending. */
 static bool cancel_is_held = false;
 static bool unblock_cancel = false;
@@ -88,8 +82,8 @@ static bool cancel_came_before = false;
 /* The set that holds only SIGINT. */
 static sigset_t interrupt;
 
-/* Log once per session, because an application that lowers synchronous_commit does so in every transaction. */
-static bool raise_was_logged = false;
+/* Warn once per session, because an application that lowers synchronous_commit does so in every transaction. */
+static bool raise_was_reported = false;
 
 /* The value that the checkpointer had published when this process last read its configuration. */
 static uint64 promise_at_reading = 0;
@@ -141,15 +135,9 @@ promise_has_ended(void)
 /* ---- before the commit ---- */
 
 static bool
-has_client_to_answer(void)
-{
-	return !is_autovacuum_worker() && !IsLogicalWorker() && !pg_replica_is_marker_session() && !pg_replica_own_commit_is_local();
-}
-
-static bool
 needs_quorum_wait(void)
 {
-	return pg_replica_in_quorum_mode() && has_client_to_answer();
+	return pg_replica_in_quorum_mode() && pg_replica_commit_is_covered();
 }
 
 /* How many standbys a commit waits for, according to this backend's copy of synchronous_standby_names. */
@@ -191,21 +179,23 @@ set_synchronous_commit(const char *value)
 static void
 raise_synchronous_commit(void)
 {
-	if (!raise_was_logged)
-		ereport(LOG,
+	if (!raise_was_reported)
+		ereport(WARNING,
 				(errmsg("pg_replica: this session's synchronous_commit = %s is treated as \"on\" for transactions that write",
 						GetConfigOption("synchronous_commit", false, false)),
-				 errdetail("In quorum mode no commit is acknowledged before standbys have it on disk. This is logged once "
-						   "per session.")));
-	raise_was_logged = true;
+				 errdetail("In quorum mode no commit is acknowledged before standbys have it on disk. This is reported "
+						   "once per session."),
+				 errhint("If a failover may lose these commits, a superuser can set pg_replica.honor_synchronous_commit for "
+						 "this role or database.")));
+	raise_was_reported = true;
 	set_synchronous_commit("on");
 	if (synchronous_commit < SYNCHRONOUS_COMMIT_ON)
 		elog(ERROR, "synchronous_commit could not be raised");
 }
 
 /*
- * Blocks cancels until release_cancel(). One that is already pending still aborts the transaction here, since nothing
- * is committed yet.
+ * Blocks cancels until release_cancel(). A cancel or termination that is already pending still aborts the transaction here,
+ * since nothing is committed yet.
  */
 static void
 hold_cancel(void)
@@ -232,9 +222,25 @@ begin(void)
 		raise_synchronous_commit();
 	required_at_start = Max(promised_standbys(), (int) (uint32) pg_replica_published_promise());
 	must_be_confirmed = required_at_start > 0 || (SyncRepStandbyNames != NULL && SyncRepStandbyNames[0] != '\0');
+	pg_replica_defer_termination();
 	hold_cancel();
 	pg_replica_start_commit_clock();
 	FAULT_POINT("cancel_held");
+}
+
+/* Begins a commit that is not promised, because it is relaxed, is not a client's, or begins in asynchronous mode. */
+static void
+begin_unpromised(void)
+{
+	may_be_promised = pg_replica_commit_is_covered();
+	if (may_be_promised)
+		pg_replica_defer_termination();
+	else if (pg_replica_commit_is_relaxed() && pg_replica_in_quorum_mode() && !pg_replica_is_housekeeping())
+	{
+		pg_replica_note_relaxed_commit();
+		/* Under remote_write, it waits too. */
+		pg_replica_start_commit_clock();
+	}
 }
 
 /* ---- after the commit ---- */
@@ -248,7 +254,6 @@ release_cancel(bool statement_is_done)
 
 	if (!cancel_is_held)
 		return false;
-	pg_replica_stop_commit_clock();
 	/* A pending SIGINT reaches PostgreSQL's own handler before sigprocmask() returns. That only sets flags. */
 	was_pending = QueryCancelPending;
 	if (unblock_cancel)
@@ -306,12 +311,6 @@ require_confirmation(XLogRecPtr lsn)
 	/* The cluster has ended the promise in the meantime, so the list was removed on purpose. */
 	if (promise_has_ended())
 		return;
-	/*
-	 * On a fenced server, record the commit as cut short. The sweep cannot know the position of a commit that had not
-	 * begun to wait.
-	 */
-	if (pg_replica_fence_state(false) != FENCE_CLEAR)
-		pg_replica_note_cut_short(lsn);
 	if (!ProcDiePending)
 		ereport(WARNING,
 				(errcode(ERRCODE_TRANSACTION_RESOLUTION_UNKNOWN),
@@ -328,8 +327,7 @@ warn_of_late_cancel(void)
 	ereport(WARNING,
 			(errmsg("pg_replica: cancel request came too late: the commit was waiting for a standby"),
 			 errdetail("The transaction is committed and confirmed."),
-			 errhint("To abandon such a wait, close the connection or use pg_terminate_backend(). The outcome of the "
-					 "transaction is then unknown.")));
+			 errhint("To abandon such a wait, close the connection. The outcome of the transaction is then unknown.")));
 }
 
 /*
@@ -341,6 +339,8 @@ finish(XLogRecPtr lsn, bool statement_is_done)
 {
 	bool		dropped;
 
+	/* The commit is visible by now, so a termination has nothing left to reveal. */
+	pg_replica_resume_termination(lsn);
 	if (may_be_promised && (uint32) pg_replica_published_promise() > 0)
 	{
 		required_at_start = 0;
@@ -349,6 +349,7 @@ finish(XLogRecPtr lsn, bool statement_is_done)
 	if (must_be_confirmed && !pg_replica_is_confirmed(lsn))
 		require_confirmation(lsn);
 	must_be_confirmed = may_be_promised = false;
+	pg_replica_stop_commit_clock();
 	dropped = release_cancel(statement_is_done);
 	if (dropped && !ProcDiePending)
 		warn_of_late_cancel();
@@ -369,17 +370,30 @@ finish_prepared(bool statement_is_done)
 {
 	HOLD_INTERRUPTS();
 	finish(end_of_finished(), statement_is_done);
+	is_finishing_prepared = false;
 	RESUME_INTERRUPTS();
 }
 
+/* Returns the end of the last record that was inserted. The insert position lies past it if a page header follows. */
+static XLogRecPtr
+end_of_inserted(void)
+{
+	XLogRecPtr	next = GetXLogInsertRecPtr();
+
+	if (XLogSegmentOffset(next, wal_segment_size) == SizeOfXLogLongPHD)
+		return next - SizeOfXLogLongPHD;
+	return next % XLOG_BLCKSZ == SizeOfXLogShortPHD ? next - SizeOfXLogShortPHD : next;
+}
+
 /*
- * Handles DML that changed no row, such as INSERT .. ON CONFLICT DO NOTHING. The client may be retrying an unconfirmed
- * commit, so the row that it found must survive a failover too. Waiting for the flush position is enough, because
- * everything visible has been flushed.
+ * Handles DML that changed no row, such as INSERT .. ON CONFLICT DO NOTHING. The row that it found may come from a commit that
+ * was cut short or relaxed, and must survive a failover too. Only a relaxed commit can be visible before it is flushed.
  */
 static void
 confirm_visible_commits(void)
 {
+	if (pg_replica_has_relaxed_commits())
+		XLogFlush(end_of_inserted());
 	HOLD_INTERRUPTS();
 	finish(pg_replica_flushed_lsn(), false);
 	RESUME_INTERRUPTS();
@@ -393,6 +407,7 @@ pg_replica_sync_wait_event(XactEvent event)
 		case XACT_EVENT_PRE_COMMIT:
 		case XACT_EVENT_PRE_PREPARE:
 			must_be_confirmed = may_be_promised = false;
+			pg_replica_hold_commit(event);
 			if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
 			{
 				if (pg_replica_changes_rows() && !proc_exit_inprogress && !RecoveryInProgress() && needs_quorum_wait())
@@ -404,7 +419,8 @@ pg_replica_sync_wait_event(XactEvent event)
 			}
 			if (!needs_quorum_wait())
 			{
-				may_be_promised = XactLastRecEnd != 0 && !proc_exit_inprogress && has_client_to_answer();
+				if (XactLastRecEnd != 0 && !proc_exit_inprogress)
+					begin_unpromised();
 				return;
 			}
 			/*
@@ -433,6 +449,8 @@ pg_replica_sync_wait_event(XactEvent event)
 			 */
 			if (must_be_confirmed || may_be_promised || cancel_is_held)
 				finish(XactLastCommitEnd, ActivePortal == NULL);
+			else
+				pg_replica_stop_commit_clock();
 			return;
 
 		case XACT_EVENT_PREPARE:
@@ -441,6 +459,9 @@ pg_replica_sync_wait_event(XactEvent event)
 
 		case XACT_EVENT_ABORT:
 			must_be_confirmed = may_be_promised = false;
+			pg_replica_resume_termination(is_finishing_prepared ? pg_replica_flushed_lsn() : InvalidXLogRecPtr);
+			is_finishing_prepared = false;
+			pg_replica_stop_commit_clock();
 			(void) release_cancel(false);
 			return;
 
@@ -515,7 +536,7 @@ check_alter_system(const AlterSystemStmt *statement)
 			 errmsg("cannot change \"%s\": pg_replica sets it", name),
 			 errdetail("In quorum mode it decides which commits survive a failover."),
 			 errhint("The list is derived from the cluster's members. Remove a node that is permanently down, or leave "
-					 "quorum mode by setting pg_replica.synchronous = async on every node.")));
+					 "quorum mode with: pg_replica config set pg_replica.synchronous=async")));
 }
 
 /*
@@ -562,11 +583,15 @@ process_utility(UTILITY_PARAMETERS)
 		finish_prepared_as_repair(UTILITY_ARGUMENTS);
 		return;
 	}
-	/* An error from here on aborts the transaction, and the callback for that releases the cancel. */
+	/*
+	 * This is not held during a stall: its coordinator has already decided, and max_prepared_transactions limits the waiters.
+	 * An error from here on aborts the transaction, and the callback for that releases the cancel.
+	 */
+	is_finishing_prepared = finishes && !RecoveryInProgress();
 	if (finishes && needs_quorum_wait())
 		begin();
 	else if (finishes)
-		may_be_promised = has_client_to_answer();
+		begin_unpromised();
 	(previous_process_utility ? previous_process_utility : standard_ProcessUtility) (UTILITY_ARGUMENTS);
 	if (finishes)
 		finish_prepared(true);

@@ -237,6 +237,7 @@ sweep_sessions(Supervisor *supervisor)
 		supervisor->lease_ended_ns = 0;
 		supervisor->sweep_horizon = InvalidTransactionId;
 		supervisor->swept = false;
+		pg_replica_end_sweep();
 		return;
 	}
 	if (supervisor->lease_ended_ns == 0)

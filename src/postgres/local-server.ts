@@ -37,7 +37,7 @@ import { WalDamage } from "./wal/damaged-wal.js";
 import { DivergedWal } from "./wal/diverged-wal.js";
 import { HandedWal } from "./wal/handed-wal.js";
 import { LastSegments } from "./wal/last-segment.js";
-import { countCommits, readUnflushedToken } from "./wal/lost-commits.js";
+import { countCommits, readRelaxedToken, readUnflushedToken } from "./wal/lost-commits.js";
 import { completeForkSegments } from "./wal/switch-segment.js";
 import {
   forgetBypassedTimelines,
@@ -189,6 +189,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     endSessions: () => access.disconnect(),
     countCommits: (piece, deadlineMs) => countCommits(options, piece, deadlineMs),
     unflushedToken: () => readUnflushedToken(stateDir),
+    relaxedToken: () => readRelaxedToken(stateDir),
     chooseTimeline: (timeline) => chooseTimeline(pgdata, timeline),
     archivedTimelines:
       askArchive && Number.isFinite(chosenTimeline(pgdata))

@@ -113,6 +113,8 @@ export interface LocalServer {
   countCommits(piece: WalPiece, deadlineMs: number): Promise<number>;
   /** See `readUnflushedToken`. Absent in the simulator. */
   unflushedToken?(): Promise<Token | null>;
+  /** See `readRelaxedToken`. Absent in the simulator. */
+  relaxedToken?(): Promise<Token | null>;
   /** Lets the server archive this timeline. Absent on a node without a server, as is the next. */
   chooseTimeline?(timeline: number): Promise<void>;
   /** Undefined if the server does not archive. */

@@ -33,6 +33,7 @@ const inEveryDirectory: ReadonlySet<string> = new Set([
   "superseded",
   "tablespaces.json",
   "unflushed-commits",
+  "relaxed-commits",
   // Only older releases have written these.
   "clone.phase",
   "proxy-keys",

@@ -35,7 +35,7 @@ import { keepLostWal } from "./diverged-wal.js";
 import { RecloneGuard, type RecloneGuardOptions } from "./reclone-guard.js";
 
 export interface RejoinerOptions extends RecloneGuardOptions {
-  readonly server: Pick<LocalServer, "countCommits" | "divergedWal" | "unflushedToken">;
+  readonly server: Pick<LocalServer, "countCommits" | "divergedWal" | "unflushedToken" | "relaxedToken">;
   readonly network: Pick<Network, "whyNoConnection" | "whyNoPrimary" | "whyNotClonable">;
   /** The token of the rejoin that `prepare` abandoned before this start, or "". */
   readonly rejoinGivenUp: string;
@@ -207,7 +207,9 @@ export class Rejoiner {
     // Treat the count as unknown if commits may have been only in memory at a crash. They have left no record to count.
     const isIncomplete = server.unflushedToken !== undefined && tokensEqual(await server.unflushedToken(), lost);
     if (isIncomplete && counted) log.warning(`the failover lost at least ${counted} committed transactions`);
-    const transactions = isIncomplete ? null : counted;
+    // Nor does the WAL tell the commits that were exempt from quorum mode from those that were never acknowledged.
+    const mayBeExempt = counted !== 0 && tokensEqual((await server.relaxedToken?.()) ?? null, lost);
+    const transactions = isIncomplete || mayBeExempt ? null : counted;
     if (rejoinUnder && !isEmpty && transactions !== 0) await keepLostWal(this.#options, rejoinUnder, claim);
     await this.#options.propose({ type: "loss", token, lost, node, fromLsn, endLsn, transactions });
   }

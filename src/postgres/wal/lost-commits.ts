@@ -59,7 +59,16 @@ export function committedTransaction(line: string): string | null {
 
 /** The token under which this server has acknowledged commits that a crash may have lost with its WAL buffers, or null. */
 export function readUnflushedToken(stateDir: string): Promise<Token | null> {
-  return readText(join(stateDir, "unflushed-commits"))
+  return readToken(join(stateDir, "unflushed-commits"));
+}
+
+/** The last token under which pg_replica.honor_synchronous_commit has exempted a commit from quorum mode, or null. */
+export function readRelaxedToken(stateDir: string): Promise<Token | null> {
+  return readToken(join(stateDir, "relaxed-commits"));
+}
+
+function readToken(path: string): Promise<Token | null> {
+  return readText(path)
     .then((text) => parseToken(text.trim()))
     .catch(() => null);
 }

@@ -9,7 +9,7 @@ import { major, tryTool } from "../../harness/installation.js";
 import { processIsAlive } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { ShiftedClocks } from "../../lab/clock-shim.js";
-import { backendPid } from "./fault-points.js";
+import { backendPid, FaultPoints, withFaultPoints } from "./fault-points.js";
 import { RawClient } from "./raw-client.js";
 import { agentPid, FakeAgentServer, waitForMessage, workerOf } from "./server.js";
 import { Attempt, freeze, insert, quorum, reconfigure, row, Standby, waitsForStandby } from "./standby.js";
@@ -109,12 +109,13 @@ async function waitingIn({ prepare, ask, answer }: Way): Promise<RawClient> {
 
 describe("sessions that depend on the lease", () => {
   before(async () => {
-    server = await FakeAgentServer.create({ listen_addresses: "127.0.0.1", autovacuum: "off" });
+    server = await FakeAgentServer.create({ listen_addresses: "127.0.0.1", autovacuum: "off", ...withFaultPoints() });
     clocks = new ShiftedClocks(server.directory);
     await server.start([], clocks.environment);
     await server.makeWritable();
     operator = await server.connect();
     await operator.query(`CREATE ROLE app LOGIN; CREATE ROLE exporter LOGIN IN ROLE pg_monitor;
+      CREATE ROLE creator LOGIN NOINHERIT IN ROLE exporter;
       CREATE TABLE t (way text); GRANT ALL ON t TO app; ${insert("first")}`);
   });
   beforeEach(async () => {
@@ -164,7 +165,11 @@ describe("sessions that depend on the lease", () => {
           application({ host, application_name: "pg_replica pooler" }),
           server.walsender("postgres", "", "database"),
         ]);
-        const others = await Promise.all([server.connect({ host }), application({ host, application_name: "psql" })]);
+        const others = await Promise.all([
+          server.connect({ host }),
+          application({ host, application_name: "psql" }),
+          server.connect({ host, user: "creator" }),
+        ]);
         await lapse();
         for (const client of exempt) await client.query("SELECT 1");
         const dump = await tryTool("pg_dump", [
@@ -353,15 +358,37 @@ describe("sessions that depend on the lease", () => {
       });
     }
 
-    it("is not confused with one that an administrator terminates, which is visible at once", async () => {
+    it("is hidden from new sessions although the sweep came before its record", async () => {
+      const writer = await application();
+      const pid = backendPid(writer);
+      const points = new FaultPoints(server, operator);
+      await standby.freeze();
+      points.arm("after_check", pid);
+      const attempt = new Attempt(writer.query(insert("late")));
+      assert.equal(await points.reached("after_check", pid, attempt.ended), true);
+      await fenceAndSweep();
+      await open();
+      const reader = await application();
+      points.release("after_check", pid);
+      await attempt.failed();
+      await waitForExit(pid);
+      assert.equal(await server.value(row("late")), true, "PostgreSQL has made the commit visible");
+      const reading = reader.query({ text: row("late"), rowMode: "array" });
+      await waitsFor("SyncRep", backendPid(reader));
+      standby.thaw();
+      assert.deepEqual((await reading).rows, [[true]]);
+    });
+
+    it("is not confused with one that an administrator terminates, which delays no read and ends with the sweep", async () => {
       const [writer, reader] = [await application(), await application()];
       await standby.freeze();
       const attempt = new Attempt(writer.query(insert("terminated")));
       await waitsForStandby(server, backendPid(writer));
       await operator.query("SELECT pg_terminate_backend($1)", [backendPid(writer)]);
       await attempt.failed();
+      assert.deepEqual((await reader.query({ text: row("terminated"), rowMode: "array" })).rows, [[false]]);
+      await fenceAndSweep();
       await waitForExit(backendPid(writer));
-      assert.deepEqual((await reader.query({ text: row("terminated"), rowMode: "array" })).rows, [[true]]);
     });
   });
 });

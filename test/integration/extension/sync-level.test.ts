@@ -1,4 +1,4 @@
-// No setting lets a commit skip the standbys in quorum mode.
+// Only a superuser's exemption lets a commit skip the standbys in quorum mode.
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, it } from "node:test";
 import type pg from "pg";
@@ -19,6 +19,9 @@ import {
   type Standby,
   waitsForStandby,
 } from "./standby.js";
+
+/** With this setting, only pg_replica.required_standbys puts quorum mode in force. */
+const asynchronous = { "pg_replica.synchronous": "async" };
 
 async function showLevel(client: pg.Client): Promise<string> {
   const { rows } = await client.query<{ synchronous_commit: string }>("SHOW synchronous_commit");
@@ -160,8 +163,10 @@ describe("synchronous_commit in quorum mode", () => {
     await waitFor("the reload", async () => (await server.value("SHOW synchronous_commit")) === "on");
   });
 
-  it("logs the override once per session", async () => {
+  it("reports the override once per session, to the client and in the log", async () => {
     const client = await server.connect();
+    const hints: string[] = [];
+    client.on("notice", ({ hint = "" }) => hints.push(hint));
     await client.query("SET application_name = 'remote writer'");
     await client.query("SET synchronous_commit = remote_write");
     const lines = () => server.log().match(/synchronous_commit = remote_write is treated as "on"/g)?.length ?? 0;
@@ -169,6 +174,49 @@ describe("synchronous_commit in quorum mode", () => {
     await client.query(insert("once"));
     await client.query(insert("twice"));
     assert.equal(lines(), before + 1);
+    assert.equal(hints.length, 1);
+    assert.match(hints[0] ?? "", /pg_replica.honor_synchronous_commit/);
+  });
+
+  it("gives an exempt role PostgreSQL's meaning of each level, and weakens no other commit", async () => {
+    // The real agent would have created the state directory.
+    server.write("pg_replica/agent", "");
+    await server.value(`CREATE ROLE batch LOGIN; CREATE ROLE web LOGIN; GRANT ALL ON t TO batch, web;
+      ALTER ROLE batch SET pg_replica.honor_synchronous_commit = on`);
+    const [batch, web] = [await server.connect({ user: "batch" }), await server.connect({ user: "web" })];
+    const notices: unknown[] = [];
+    batch.on("notice", (notice) => notices.push(notice));
+    for (const [client, level] of [
+      [batch, "remote_write"],
+      [batch, "on"],
+      [web, "off"],
+    ] as const) {
+      const pid = await backendPid(client);
+      await standby.freeze();
+      for (const low of ["off", "local"])
+        await batch.query(`SET synchronous_commit = ${low}; ${insert(`batch ${level}`)}`);
+      const attempt = new Attempt(client.query(`SET synchronous_commit = ${level}; ${insert("waits")}`));
+      await waitsForStandby(server, pid);
+      standby.thaw();
+      await attempt.acknowledged();
+    }
+    assert.deepEqual(notices, []);
+    assert.match(server.read("pg_replica/relaxed-commits"), /^1\.1 /);
+  });
+
+  it("lets only a superuser exempt anyone, and not the whole server", async () => {
+    const exempt = "SET pg_replica.honor_synchronous_commit = on";
+    await server.value("CREATE ROLE eager LOGIN");
+    const eager = await server.connect({ user: "eager" });
+    await assert.rejects(eager.query(exempt), { code: "42501" });
+    await assert.rejects(eager.query(`ALTER ROLE eager ${exempt}`), { code: "42501" });
+    await assert.rejects(server.value(`ALTER SYSTEM ${exempt}`), /cannot be changed/);
+    const from = server.log().length;
+    server.configure({ "pg_replica.honor_synchronous_commit": "on" });
+    await server.value("SELECT pg_reload_conf()");
+    await server.waitForLog(/cannot be turned on for the whole server/, from);
+    assert.equal(await server.value("SHOW pg_replica.honor_synchronous_commit"), "off");
+    server.configure({ "pg_replica.honor_synchronous_commit": "off" });
   });
 
   it("keeps the stronger remote_apply", async () => {
@@ -203,7 +251,7 @@ describe("synchronous_standby_names in quorum mode", () => {
   let server: FakeAgentServer;
   let standby: Standby;
   before(async () => {
-    ({ server, standby } = await createPair(quorum, withFaultPoints()));
+    ({ server, standby } = await createPair(quorum, { ...asynchronous, ...withFaultPoints() }));
   });
   afterEach(async () => {
     standby.thaw();
@@ -419,7 +467,7 @@ describe("asynchronous mode with the administrator's own synchronous_standby_nam
   let server: FakeAgentServer;
   let standby: Standby;
   before(async () => {
-    ({ server, standby } = await createPair({ ...quorum, "pg_replica.required_standbys": "0" }));
+    ({ server, standby } = await createPair({ ...quorum, "pg_replica.required_standbys": "0" }, asynchronous));
   });
   afterEach(() => standby.thaw());
   after(async () => {

@@ -12,6 +12,7 @@ import {
   backendPid,
   cancelWhileWaiting,
   createPair,
+  freeze,
   insert,
   row,
   type Standby,
@@ -151,29 +152,55 @@ describe("waiting for a standby in quorum mode", () => {
   }
 
   for (const way of waysToCommit("terminate")) {
-    it(`F7: ends without an acknowledgment on pg_terminate_backend: ${way.name}`, async () => {
+    it(`F7: continues unseen after pg_terminate_backend, which closes the connection: ${way.name}`, async () => {
       const { pid, attempt } = await start(way);
       await server.value(`SELECT pg_terminate_backend(${pid})`);
-      const error = await attempt.failed();
-      assert.match(error.message, /terminated|terminating/);
-      assert.equal(await server.value(way.seen), true, "it is committed locally: its outcome is unknown to the client");
+      assert.match((await attempt.failed()).message, /terminated/);
+      await waitsForStandby(server, pid);
+      // PostgreSQL lists a prepared transaction before it waits, and stops listing it when its end begins.
+      if (!way.seen.includes("pg_prepared_xacts")) assert.notEqual(await server.value(way.seen), true);
+      standby.thaw();
+      await waitFor("the end of its process", () => !processIsAlive(pid));
+      assert.equal(await server.value(way.seen), true);
     });
   }
 
-  it("also applies to a write that finds an unconfirmed row and changes nothing", async () => {
+  it("leaves a commit that still waits for the lock of NOTIFY to be terminated and rolled back", async () => {
+    const first = await start({ name: "", commit: (c) => c.query(`${insert("notifies")}; NOTIFY n`), seen: "" });
+    const client = await server.connect();
+    const pid = await backendPid(client);
+    const attempt = new Attempt(client.query(`${insert("queued")}; NOTIFY n`));
+    const waits = `SELECT wait_event IS NOT NULL AND state = 'active' FROM pg_stat_activity WHERE pid = ${pid}`;
+    await waitFor("the second commit to wait", async () => (await server.value(waits)) === true);
+    await server.value(`SELECT pg_terminate_backend(${pid})`);
+    assert.equal((await attempt.failed()).code, "57P01");
+    standby.thaw();
+    await first.attempt.acknowledged();
+    assert.equal(await server.value(row("queued")), false);
+  });
+
+  it("also applies to a write that finds an unconfirmed row, even an unflushed one, and changes nothing", async () => {
     const again = "INSERT INTO t SELECT 'found' WHERE NOT EXISTS (SELECT FROM t WHERE way = 'found')";
     const clients = [await server.connect(), await server.connect()] as const;
     for (const client of clients) await client.query("CREATE TEMP TABLE mine (way text)");
-    const first = await start({ name: "", commit: (c) => c.query(insert("found")), seen: "" });
-    await server.value(`SELECT pg_terminate_backend(${first.pid})`);
-    await first.attempt.failed();
+    const hasty = await server.connect({
+      options: "-c pg_replica.honor_synchronous_commit=on -c synchronous_commit=off",
+    });
+    const writer = Number(await server.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'"));
     const attempts: Attempt[] = [];
-    // The second one has a transaction id, and writes no WAL.
-    for (const [at, statement] of [again, `INSERT INTO mine VALUES ('found'); ${again}`].entries()) {
-      const client = clients[at] as pg.Client;
-      const pid = await backendPid(client);
-      attempts.push(new Attempt(client.query(statement)));
-      await waitsForStandby(server, pid);
+    await standby.freeze();
+    await freeze(writer);
+    try {
+      await hasty.query(insert("found"));
+      // The second one has a transaction id, and writes no WAL.
+      for (const [at, statement] of [again, `INSERT INTO mine VALUES ('found'); ${again}`].entries()) {
+        const client = clients[at] as pg.Client;
+        const pid = await backendPid(client);
+        attempts.push(new Attempt(client.query(statement)));
+        await waitsForStandby(server, pid);
+      }
+    } finally {
+      process.kill(writer, "SIGCONT");
     }
     standby.thaw();
     for (const attempt of attempts) await attempt.acknowledged();
@@ -316,6 +343,19 @@ describe("waiting for a standby when the server stops", () => {
 
   it("ends without an acknowledgment on a fast shutdown, for every kind of commit", () =>
     closedBy("SIGINT", /terminated|terminating/));
+
+  it("ends on a fast shutdown, although the backend was terminated before", async () => {
+    ({ server, standby } = await createPair());
+    const client = await server.connect();
+    const pid = await backendPid(client);
+    await standby.freeze();
+    const attempt = new Attempt(client.query(insert("terminated")));
+    await waitsForStandby(server, pid);
+    await server.value(`SELECT pg_terminate_backend(${pid})`);
+    await attempt.failed();
+    process.kill(server.postmasterPid(), "SIGINT");
+    await waitFor("the end of its process", () => !processIsAlive(pid));
+  });
 
   it("ends without an acknowledgment on an immediate shutdown, for every kind of commit", () =>
     closedBy("SIGQUIT", /./));

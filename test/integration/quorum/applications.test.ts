@@ -206,11 +206,11 @@ inLab("applications in quorum mode", () => {
     const [invoice] = (await worker.query(nextInvoice)).rows;
     await worker.query("BEGIN; INSERT INTO payments VALUES ('two-phase', 1); PREPARE TRANSACTION 'p'");
 
-    /** Returns once the statement waits for a standby. Its connection is then expected to close. */
-    const begin = async (client: pg.Client, sql: string) => {
+    /** Returns once the statement waits. Its connection is then expected to close. */
+    const begin = async (client: pg.Client, sql: string, event = "SyncRep") => {
       const [{ pid }] = (await client.query("SELECT pg_backend_pid() AS pid")).rows;
       const failure = assert.rejects(client.query(sql), /terminated unexpectedly|ECONNRESET/);
-      const backend = `FROM pg_stat_activity WHERE pid = ${pid} AND wait_event = 'SyncRep'`;
+      const backend = `FROM pg_stat_activity WHERE pid = ${pid} AND wait_event = '${event}'`;
       await waitFor(`${sql} to wait`, async () => (await ask(cluster, before.primary, `SELECT ${backend}`)).length > 0);
       const terminate = () =>
         Promise.all([ask(cluster, before.primary, `SELECT pg_terminate_backend(${pid})`), failure]);
@@ -221,9 +221,9 @@ inLab("applications in quorum mode", () => {
     try {
       await (await begin(await session(primary), pay)).terminate();
       await (await begin(await session(primary), "COMMIT PREPARED 'p'")).terminate();
-      // Both seem to be done on this server, but neither recipe says so.
-      await assert.rejects(manager.query("COMMIT PREPARED 'p'"), { code: "42704" });
-      const checks = [await begin(payer, pay), await begin(manager, confirm)];
+      // Both are still waiting on this server, and neither recipe says that they are done.
+      await assert.rejects(manager.query("COMMIT PREPARED 'p'"), { code: "55000" });
+      const checks = [await begin(payer, pay, "transactionid"), await begin(manager, confirm)];
       await cluster.node(before.primary).killHost();
       for (const { failure } of checks) await failure;
     } finally {

@@ -124,10 +124,12 @@ function describeLoss(
   promised: boolean,
 ): string {
   const back = `Node ${name}, a former primary, is back.`;
-  if (bytes === 0 && transactions === null && !promised) return `${back} ${unflushedLoss}`;
+  if (bytes === 0 && transactions === null) return `${back} ${unflushedLoss}`;
   if (bytes === 0) return `${back} Nothing that it had written was lost.`;
   const wal = `The ${bytes} bytes of WAL from ${fromLsn} to ${endLsn} did not reach its successor.`;
   if (transactions === 0) return `${back} No committed transaction was lost. ${wal}`;
+  if (promised && transactions === null)
+    return `${back} Quorum mode was in force, so of the acknowledged commits, only those that pg_replica.honor_synchronous_commit exempted can have been lost. ${wal}`;
   if (promised) return `${back} No acknowledged commit was lost, because quorum mode was in force. ${wal}`;
   if (transactions === null) return `${back} Committed transactions may have been lost; they were not counted. ${wal}`;
   return `${back} The failover lost ${transactions} of its committed transactions. ${wal}`;

@@ -43,6 +43,7 @@ class FormerPrimary extends ScriptedNode {
   whyNotClonable: string | null = null;
   whyNoRejoin: string | null = null;
   lostCommits = 3;
+  hasRelaxedCommits = false;
   /** True if the reconciler has a more urgent action, so that it waits for nothing. */
   isUrgent = false;
   postponedMs = 0;
@@ -84,6 +85,7 @@ class FormerPrimary extends ScriptedNode {
       },
       server: {
         countCommits: () => this.step("count").then(() => this.lostCommits),
+        relaxedToken: async () => (this.hasRelaxedCommits ? this.loss.lost : null),
         divergedWal: {
           keep: () => this.step("keep WAL").then(() => ({ path: "/kept", isComplete: true })),
           prune: hang,
@@ -480,6 +482,15 @@ test("a former primary whose WAL ends at the switch point reports no loss withou
   await node.rejoiner.reportLoss({ ...node.loss, endLsn: node.loss.fromLsn });
   assert.deepEqual(node.steps, ["loss"]);
   assert.equal(bodyOfType(node.submitted, "loss")?.transactions, 0);
+});
+
+test("lost commits are not counted if some may have been exempt from quorum mode", async () => {
+  const reported = async (lostCommits: number) => {
+    const node = Object.assign(new FormerPrimary(), { lostCommits, hasRelaxedCommits: true });
+    await node.rejoiner.reportLoss(node.loss);
+    return bodyOfType(node.submitted, "loss")?.transactions;
+  };
+  assert.deepEqual([await reported(3), await reported(0)], [null, 0]);
 });
 
 test("WAL is copied only for a rejoin, which would discard it", async () => {

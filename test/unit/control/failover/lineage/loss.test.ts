@@ -181,7 +181,7 @@ test("a standby, or a node that has since followed another primary, reports no l
 });
 
 test("in quorum mode lost WAL is reported as unacknowledged, unless an operator accepted data loss", () => {
-  const measured = (allowDataLoss: boolean) => {
+  const measured = (allowDataLoss: boolean, transactions: number | null = 2) => {
     const cluster = quorumCluster();
     cluster.begin({ allowDataLoss });
     const at = position({ token: cluster.first, lsn: "0/200" });
@@ -189,11 +189,12 @@ test("in quorum mode lost WAL is reported as unacknowledged, unless an operator 
     cluster.grant();
     cluster.opened(3, "0/200");
     const token = cluster.state.current as Token;
-    const told = { token, lost: cluster.first, node: 1, fromLsn: "0/200", endLsn: "0/350", transactions: 2 };
+    const told = { token, lost: cluster.first, node: 1, fromLsn: "0/200", endLsn: "0/350", transactions };
     cluster.apply({ type: "loss", ...told });
     return cluster.state.history.at(-1)?.text ?? "";
   };
   assert.match(measured(false), /No acknowledged commit was lost/);
+  assert.match(measured(false, null), /only those that pg_replica.honor_synchronous_commit exempted/);
   assert.match(measured(true), /lost 2 of its committed transactions/);
 });
 

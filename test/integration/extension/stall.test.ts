@@ -1,0 +1,145 @@
+// Once a commit has waited for a few seconds, new ones are held where they can still roll back.
+// @postgres 13 19
+import assert from "node:assert/strict";
+import { after, afterEach, before, describe, it } from "node:test";
+import type pg from "pg";
+import { major } from "../../harness/installation.js";
+import { processIsAlive } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
+import { ShiftedClocks } from "../../lab/clock-shim.js";
+import { backendPid } from "./fault-points.js";
+import { FakeAgentServer } from "./server.js";
+import { Attempt, insert, markerSession, quorum, reconfigure, row, Standby, waitsForStandby } from "./standby.js";
+
+describe("commits during a stall", () => {
+  let server: FakeAgentServer;
+  let standby: Standby;
+  let clocks: ShiftedClocks;
+  let waiter: Attempt;
+  before(async () => {
+    server = await FakeAgentServer.create({ autovacuum: "off" });
+    clocks = new ShiftedClocks(server.directory);
+    await server.start([], clocks.environment);
+    await server.makeWritable();
+    await server.value(`CREATE TABLE t (way text); CREATE TABLE hot AS SELECT 0 AS n;
+      CREATE PROCEDURE writes(name text) LANGUAGE plpgsql AS $$ BEGIN INSERT INTO t VALUES (name); COMMIT; END $$`);
+    standby = await Standby.of(server, "b");
+    await reconfigure(server, quorum);
+    await server.value("CHECKPOINT");
+  });
+  afterEach(async () => {
+    standby.thaw();
+    await waiter.ended;
+  });
+  after(async () => {
+    await standby.destroy();
+    await server.destroy();
+  });
+
+  /** Leaves one commit waiting, ages it past a short outage, and returns its PID. */
+  async function stall(): Promise<number> {
+    const client = await server.connect();
+    await standby.freeze();
+    waiter = new Attempt(client.query("UPDATE hot SET n = n + 1"));
+    await waitsForStandby(server, backendPid(client));
+    clocks.move(6, "boottime");
+    return backendPid(client);
+  }
+
+  async function held(sql: string, connected?: pg.Client) {
+    const client = connected ?? (await server.connect());
+    const notices: string[] = [];
+    client.on("notice", ({ message = "" }) => notices.push(message));
+    const attempt = new Attempt(client.query(sql));
+    await waitFor("the notice", () => notices.some((text) => text.includes("commit is held")));
+    return { client, pid: backendPid(client), attempt, notices };
+  }
+
+  const waitForExit = (pid: number) => waitFor(`process ${pid} to exit`, () => !processIsAlive(pid));
+
+  const ways: Readonly<Record<string, (name: string) => string>> = {
+    "an autocommit statement": insert,
+    "a block": (name) => `BEGIN; ${insert(name)}; COMMIT`,
+    "a procedure": (name) => `CALL writes('${name}')`,
+    "PREPARE TRANSACTION": (name) => `BEGIN; ${insert(name)}; PREPARE TRANSACTION '${name}'`,
+    "a write that changes no row": () => "DELETE FROM t WHERE false",
+  };
+  for (const [name, sql] of Object.entries(ways)) {
+    it(`a cancel, a timeout, a termination or a disconnection rolls back ${name}`, async () => {
+      await stall();
+      const canceled = await held(sql(name));
+      await server.value(`SELECT pg_cancel_backend(${canceled.pid})`);
+      assert.equal((await canceled.attempt.failed()).code, "57014");
+      await canceled.client.query("SELECT 1");
+
+      const impatient = await server.connect({ options: "-c statement_timeout=300" });
+      await assert.rejects(impatient.query(sql(name)), { code: "57014", message: /statement timeout/ });
+
+      const terminated = await held(sql(name));
+      await server.value(`SELECT pg_terminate_backend(${terminated.pid})`);
+      assert.equal((await terminated.attempt.failed()).code, "57P01");
+
+      const abandoned = await held(sql(name));
+      // Like libpq, send Terminate first, which the backend leaves unread.
+      abandoned.client.connection.stream.end(Buffer.from("X\0\0\0\x04", "latin1"));
+      await waitForExit(abandoned.pid);
+
+      standby.thaw();
+      await waiter.acknowledged();
+      assert.equal(await server.value(row(name)), false);
+      assert.equal(await server.value("SELECT count(*) FROM pg_prepared_xacts"), "0");
+    });
+  }
+
+  it("a held commit gets one notice, and succeeds when the standby returns", async () => {
+    await stall();
+    const { attempt, notices } = await held(insert("patient"));
+    standby.thaw();
+    await attempt.acknowledged();
+    assert.equal(notices.length, 1);
+    await waitFor("the row on the standby", async () => (await standby.value(row("patient"))) === true);
+  });
+
+  it("an abandoned request does not keep waiting for a row that a waiting commit has locked", async () => {
+    await stall();
+    // Version 13 cannot watch a client during a lock wait.
+    const client = await server.connect(major >= 14 ? {} : { options: "-c lock_timeout=2s" });
+    const attempt = new Attempt(client.query("UPDATE hot SET n = -1"));
+    const wait = `SELECT wait_event_type FROM pg_stat_activity WHERE pid = ${backendPid(client)}`;
+    await waitFor("the lock wait", async () => (await server.value(wait)) === "Lock");
+    client.connection.stream.destroy();
+    await attempt.failed();
+    await waitForExit(backendPid(client));
+  });
+
+  it("nothing is held that would not wait for a standby, and neither is COMMIT PREPARED", async () => {
+    const client = await server.connect();
+    await client.query("CREATE TEMP TABLE mine (n int)");
+    await client.query(`BEGIN; ${insert("decided")}; PREPARE TRANSACTION 'decided'`);
+    await stall();
+    await client.query("BEGIN; TABLE t; SELECT txid_current(); INSERT INTO mine VALUES (1); COMMIT");
+    await client.query("ALTER SYSTEM SET work_mem = '5MB'");
+    await client.query("CHECKPOINT");
+    await (await markerSession(server)).query(`SET LOCAL synchronous_commit = local; ${insert("agent")}`);
+    await client.query(
+      `SET LOCAL pg_replica.honor_synchronous_commit = on; SET LOCAL synchronous_commit = off; ${insert("relaxed")}`,
+    );
+    const notices: unknown[] = [];
+    client.on("notice", (notice) => notices.push(notice));
+    const attempt = new Attempt(client.query("COMMIT PREPARED 'decided'"));
+    await waitsForStandby(server, backendPid(client));
+    standby.thaw();
+    await attempt.acknowledged();
+    assert.deepEqual(notices, []);
+  });
+
+  it("leaving quorum mode ends the hold, and the wait of a terminated backend", async () => {
+    const pid = await stall();
+    await server.value(`SELECT pg_terminate_backend(${pid})`);
+    await waiter.failed();
+    const { attempt } = await held(insert("left"));
+    await reconfigure(server, { "pg_replica.required_standbys": "0", synchronous_standby_names: "" });
+    await attempt.acknowledged();
+    await waitForExit(pid);
+  });
+});
