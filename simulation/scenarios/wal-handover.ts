@@ -207,8 +207,8 @@ export const unreadHandedWal: Scenario = {
 
 const fallbacks: Scenario[] = [
   {
-    name: "handover-to-older-standbys",
-    cause: "the standbys run an older release",
+    name: "handover-without-offer",
+    cause: "the standbys get no offer of its WAL",
     change: { withoutHandover: [1, 2, 3] },
   },
   {

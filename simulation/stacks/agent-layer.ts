@@ -200,8 +200,8 @@ export class AgentLayer implements Layer, AgentRunner {
   message(node: SimulatedNode, from: NodeId, message: AppMessage): void {
     if (message.kind === "renew") this.#host(from).renewedAtMs = this.#world.nowMs;
     if (message.kind === "gossip") this.checker.crashes.heard(from, node);
-    const isOlder = this.knobs.withoutHandover.includes(node.id) || this.knobs.withoutHandover.includes(from);
-    this.cluster.processes[node.id]?.events?.onApp(from, isOlder ? withoutOffer(message) : message);
+    const lacksOffer = this.knobs.withoutHandover.includes(node.id) || this.knobs.withoutHandover.includes(from);
+    this.cluster.processes[node.id]?.events?.onApp(from, lacksOffer ? withoutOffer(message) : message);
   }
 
   inspect({ id }: SimulatedNode): void {

@@ -46,7 +46,7 @@ export class Router {
         connectionHold.heard(from, message.gossip);
         if (message.gossip.walOffer || message.gossip.standbyOffer) this.#options.reconciler.walOffered();
         // The election may be waiting to hear where the commits of an exited primary end.
-        if (message.gossip.endOf && message.gossip.role !== "standby") leader.evaluate();
+        if (message.gossip.endOf) leader.evaluate();
         return;
       case "renew":
         leader.renewal(from, message.token, message.stampNs);

@@ -21,10 +21,6 @@ import * as v from "valibot";
 import { protocols } from "../control/consensus/protocol.js";
 import type { PeerIdentity, ProtocolRange } from "./types.js";
 
-/** The protocol versions of this program. Tests override them to imitate other releases. */
-export const spokenProtocol: ProtocolRange =
-  (globalThis as { PG_REPLICA_PROTOCOL?: ProtocolRange }).PG_REPLICA_PROTOCOL ?? protocols;
-
 /** This text comes from unauthenticated peers and is logged, so it must not contain newlines or terminal controls. */
 const text = v.pipe(v.string(), v.maxLength(1024), v.regex(/^[^\p{C}\p{Zl}\p{Zp}]*$/u));
 const nonce = v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/));
@@ -223,7 +219,7 @@ export class Dialer {
 
   constructor(options: DialerOptions) {
     this.#options = options;
-    this.#protocol = options.protocol ?? spokenProtocol;
+    this.#protocol = options.protocol ?? protocols;
   }
 
   /** Made on demand, because most attempts to reach a peer that is down never get this far. */
@@ -327,7 +323,7 @@ export class Acceptor {
 
   constructor(options: AcceptorOptions) {
     this.#options = options;
-    this.#protocol = options.protocol ?? spokenProtocol;
+    this.#protocol = options.protocol ?? protocols;
   }
 
   /** @throws HandshakeError */

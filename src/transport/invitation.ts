@@ -39,7 +39,7 @@ export function signInvitation(token: string, secret: string, session: Buffer): 
   return { token, proof: prove(secret, session, `token ${token}`) };
 }
 
-/** True if such a request asks only for the CA. A release before 0.9.0 overlooks that, and sends a token. */
+/** True if such a request asks only for the CA. */
 export function asksForCa(args: Readonly<Record<string, unknown>>): boolean {
   return args.onlyCa === true;
 }
@@ -49,15 +49,14 @@ export function signCa(ca: string, secret: string, session: Buffer): SignedCa {
 }
 
 /**
- * @returns the cluster's CA certificates, or null if the member runs a release before 0.9.0
+ * @returns the cluster's CA certificates
  * @throws TransportError unless the answer comes from a holder of the secret
  */
-export async function requestCa(address: string, secret: string): Promise<string | null> {
+export async function requestCa(address: string, secret: string): Promise<string> {
   const { response, session } = await ask(address, secret, { onlyCa: true });
   if (!response.ok) throw new TransportError("TRANSPORT_DENIED", describeRefusal(response));
   const { result } = response;
   if (v.is(signedCaSchema, result) && isProof(result.proof, signCa(result.ca, secret, session).proof)) return result.ca;
-  if (signedToken(result, secret, session) !== null) return null;
   throw unproved(address);
 }
 

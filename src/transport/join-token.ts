@@ -26,7 +26,7 @@ export interface TokenIssuer {
   readonly caHash: string;
 }
 
-/** Begins a secret that ends with a fingerprint of the credentials. The secrets of release 0.3.0 are entirely random. */
+/** Begins a secret that ends with a fingerprint of the credentials. Nodes of 0.9.0 check the fingerprint only after it. */
 const fingerprintMark = "5ea1";
 const fingerprintDigits = 6;
 
@@ -47,10 +47,7 @@ export function generateTokenSecret({ secrets, caHash }: TokenIssuer): string {
 /** True if the token is older than the credentials. It would otherwise give their replacements to whoever had the old ones. */
 export function predatesCredentials(tokenSecret: string, { secrets, caHash }: TokenIssuer): boolean {
   const text = tokenSecret.slice(0, -fingerprintDigits);
-  return (
-    text.startsWith(fingerprintMark) &&
-    !secrets.some((secret) => text + fingerprintOf(text, secret, caHash) === tokenSecret)
-  );
+  return !secrets.some((secret) => text + fingerprintOf(text, secret, caHash) === tokenSecret);
 }
 
 export function formatJoinToken({ secret, caHash, addresses }: TokenContents): string {

@@ -96,7 +96,7 @@ const appMessage = variant("kind", [
   openObject({ kind: v.literal("walRequest"), ...streamRequest.entries }),
   /** The answer: an encoded piece of WAL, or null if that WAL is not on offer. */
   openObject({ kind: v.literal("wal"), ...streamRequest.entries, data: v.nullable(v.string()) }),
-  /** Asks a member that cannot be dialed to open the connection for a stream. Sent only if its offer has `canStream`. */
+  /** Asks a member that cannot be dialed to open the connection for a stream. */
   openObject({ kind: v.literal("dialStream") }),
   /** A command forwarded to the leader, which proposes it. */
   openObject({ kind: v.literal("propose"), requestId: counter, command, term: counter }),

@@ -228,8 +228,6 @@ class TcpTransport implements Transport {
   #connect(id: NodeId, address: string): void {
     const link = new OutgoingLink(id, address, this.#linkOptions, this.#tuning, this.#problems, {
       onUp: (version) => {
-        // If the peer has been upgraded, a link opened in its name with a legacy secret must end.
-        this.#incoming.get(id)?.credentialsChanged(false);
         this.#present.add(id);
         this.#spoken.set(id, version);
         this.#options.events.onConnect?.(id);

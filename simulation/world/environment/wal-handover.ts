@@ -173,7 +173,7 @@ export function hasHandedWal({ handed, timeline, replayed }: AgentHost): boolean
   return handed?.timeline === timeline && replayed < handed.end;
 }
 
-/** What a release before 0.5.0 sends, or makes of a message. */
+/** What a node sends if it makes no offer, as when the peers are not authenticated. */
 export function withoutOffer(message: AppMessage): AppMessage {
   if (message.kind !== "gossip" || message.gossip.walOffer === undefined) return message;
   const { walOffer: _offer, ...gossip } = message.gossip;

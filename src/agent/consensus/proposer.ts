@@ -58,7 +58,7 @@ export class Proposer {
   async #submitOnce(body: CommandBody, limitMs: number): Promise<Outcome | "dropped"> {
     const command: Command = { ...body, atMs: this.env.clock.wallMs(), by: this.selfName };
     const { role, leader, term } = this.driver.status();
-    // An older leader would close the connection on an unknown command.
+    // A leader of the previous release would close the connection on an unknown command.
     const refusal = role === "leader" ? null : this.driver.refusalOf(command);
     if (refusal !== null) return refusal;
     if (leader === 0) return { ok: false, code: "no-leader", message: "no Raft leader is known to this node" };

@@ -31,11 +31,11 @@ export class WalFetcher {
   }
 
   /** Returns WAL that begins at `fromLsn`. It is empty while a stream is slow, and valid until the next call. */
-  async read(source: NodeId, { token, endLsn, canStream }: WalOffer, fromLsn: Lsn): Promise<Uint8Array> {
+  async read(source: NodeId, { token, endLsn }: WalOffer, fromLsn: Lsn): Promise<Uint8Array> {
     const { transport, clock, leaseMs } = this.#options;
     const from = parseLsn(fromLsn);
     let stream = this.#resume(walSubject(token, fromLsn));
-    if (canStream && parseLsn(endLsn) - from >= transport.streams.leastBytes && clock.now() >= this.#streamsFromMs)
+    if (parseLsn(endLsn) - from >= transport.streams.leastBytes && clock.now() >= this.#streamsFromMs)
       stream ??= transport.streams.open(source, { token, fromLsn });
     if (stream === null) return this.#requestPiece(source, token, fromLsn);
     try {

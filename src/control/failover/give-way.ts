@@ -72,9 +72,7 @@ export function toBetterConnected(input: LeaderInput): Transfer | null {
     id !== selfId && (isSilent(id) || arePartitioned(input, selfId, id)) ? id : [],
   );
   const mayDoBetter = (id: NodeId) => {
-    // Try a voter that answers Raft messages but no longer gossips. Before 0.4.0, a leader that cannot be dialed gets a
-    // voter's Raft messages but not its reports.
-    if (isSilent(id)) return input.gossip.has(id) && !input.reports.has(id);
+    if (isSilent(id)) return false;
     const own = input.gossip.get(id)?.gossip.unheard;
     return own !== undefined && unheard.some((other) => !own.includes(other)) && hasMajority(input, id);
   };

@@ -73,12 +73,12 @@ function heardByOthers({ state, selfId, gossip, nowMs }: ReplacementInput, heard
  */
 function isPaused({ state, selfId, gossip }: ReplacementInput, alive: readonly Gossip[]): boolean {
   const ownApplied = gossip.get(selfId)?.gossip.applied ?? 0;
-  const ahead = alive.filter(({ applied, paused }) => applied > ownApplied && paused !== undefined);
+  const ahead = alive.filter(({ applied }) => applied > ownApplied);
   return ahead.sort((a, b) => b.applied - a.applied)[0]?.paused ?? state.paused;
 }
 
 /**
- * False only if the node reports that its storage is not verified. Nodes without a server and 0.1.0 agents do not check
+ * False only if the node reports that its storage is not verified. Nodes without a server do not check
  * their storage, and are presumed healthy.
  */
 function canWrite({ storageVerified }: Node): boolean {

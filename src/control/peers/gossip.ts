@@ -97,7 +97,7 @@ const walOfferSchema = s.openObject({
   endLsn: s.lsn,
   /** True if it was read when no backend could run again. */
   isFinal: flag,
-  /** Absent before 0.6.0, which sends WAL only in pieces on the members' connection. */
+  /** Always sent, because a standby of 0.9.0 opens no stream without it. */
   canStream: flag,
 });
 export type WalOffer = s.Infer<typeof walOfferSchema>;
@@ -144,7 +144,7 @@ export const coreGossipSchema = s.openObject({
   replayLsn: v.nullable(s.lsn),
   /** Primary: current write position. */
   writeLsn: v.nullable(s.lsn),
-  /** From a primary: where its last commit ends, which may be past `writeLsn`. Absent before 0.5.0. */
+  /** From a primary: where its last commit ends, which may be past `writeLsn`. */
   commitLsn: s.optional(s.lsn),
   /** Present if the primary's disk has the WAL up to `commitLsn`. Absent before 0.10.0. */
   isCommitFlushed: flag,
@@ -179,29 +179,26 @@ export const coreGossipSchema = s.openObject({
   scheduledRestart: s.optional(scheduledRestartSchema),
   applied: s.counter,
   lease: v.nullable(s.openObject({ token: s.token, remainingMs: finite })),
-  /**
-   * From this promotion's primary, it means that the server has exited, at `writeLsn` if known. Standbys before
-   * 0.6.0 repeat it after replay, and a leader of that age then takes their gossip as a report.
-   */
+  /** From this promotion's primary: its server has exited, at `writeLsn` if known. */
   endOf: s.optional(v.nullable(s.token)),
-  /** This node's `pg_replica.failover_delay`, or 0 if it is a primary that cannot continue. Absent before 0.6.0. */
+  /** This node's `pg_replica.failover_delay`, or 0 if it is a primary that cannot continue. */
   failoverDelayMs: s.optional(s.counter),
-  /** How long an election waits for this node's server if only it may have some commits. Absent before 0.4.0. */
+  /** How long an election waits for this node's server if only it may have some commits. */
   crashWaitMs: s.optional(s.counter),
   /** From the last primary while it has no lease: its WAL files hold no commit under `token` that ends after `lsn`. */
   lastCommit: s.optional(
     s.openObject({
       token: s.token,
       lsn: s.lsn,
-      /** The sender accepts no confirmation of a renewal that it sent before this entry was committed. Absent before 0.9.0. */
+      /** The sender accepts no confirmation of a renewal that it sent before this entry was committed. */
       heardOf: s.optional(s.counter),
     }),
   ),
-  /** From the last primary: it has acknowledged commits under this token without flushing them. Absent before 0.7.0. */
+  /** From the last primary: it has acknowledged commits under this token without flushing them. */
   unflushedUnder: s.optional(s.token),
-  /** From a node that cannot report a position yet. Absent before 0.9.0. */
+  /** From a node that cannot report a position yet. */
   walBound: s.optional(walBoundSchema),
-  /** From a standby: WAL that others may fetch during this election. It proves nothing about any commit. Absent before 0.9.0. */
+  /** From a standby: WAL that others may fetch during this election. It proves nothing about any commit. */
   standbyOffer: s.optional(s.openObject({ election: s.token, offer: walOfferSchema })),
   /** Sent with `lastCommit` if the peers are authenticated. */
   walOffer: s.optional(walOfferSchema),
@@ -233,23 +230,23 @@ export const coreGossipSchema = s.openObject({
   task: s.optional(s.longText),
   /** Absent if not reported. */
   collations: s.optional(collationsSchema),
-  /** Absent before the first check, and from 0.1.0 agents. */
+  /** Absent before the first check. */
   readiness: s.optional(s.openObject({ findings: findingsSchema, hbaRevision: s.counter })),
   /** Present with `readiness`. Decisions read these, and never its findings. */
   facts: s.optional(factsSchema),
-  /** `digest` changes with the node's parameters and rules. Absent without a server, and from 0.1.0 agents. */
+  /** `digest` changes with the node's parameters and rules. Absent without a server. */
   config: s.optional(s.openObject({ ...configStatusSchema.entries, digest: s.longText })),
   /** Free space on the WAL volume beyond this node's reserve; absent or null if not reported. */
   walRoomBytes: s.optional(v.nullable(finite)),
   /** Set by a primary whose server does not answer its probes. The other nodes then test their storage. */
   unresponsive: s.optional(v.boolean()),
-  /** True if that test has just succeeded. Undefined without a running server, and from 0.1.0 agents. */
+  /** True if that test has just succeeded. Undefined without a running server. */
   storageVerified: s.optional(v.boolean()),
   /** The volumes that are absent or outdated on this node: tablespace OIDs, "data" and "pg_wal". */
   missingVolumes: s.optional(s.list(s.longText)),
-  /** Whether automatic failover is paused as of `applied`. Undefined from 0.1.0 agents. */
+  /** Whether automatic failover is paused as of `applied`. */
   paused: s.optional(v.boolean()),
-  /** The members whose gossip has not arrived for a lease. Absent before 0.4.0. */
+  /** The members whose gossip has not arrived for a lease. */
   unheard: s.optional(s.list(s.nodeId)),
   /**
    * From a standby that has had no WAL from the primary of `token` for `pg_replica.unresponsive_timeout`: the members

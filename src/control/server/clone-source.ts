@@ -77,10 +77,8 @@ export const cloneSourceHint = 'Use "primary", "standby", "command", "repository
 
 /** Returns why `node` cannot be cloned from the requested source, or null. */
 export function whyNotCloneSource(view: NodeView, node: string, requested: string): string | null {
-  const { members, primary, self } = view;
-  const old = members.find(({ name, version }) => [node, self.name].includes(name) && version?.startsWith("0.1."));
-  if (old !== undefined) return `node "${old.name}" runs pg_replica ${old.version}, which can only clone the primary`;
-  // Without backups, "repository" is an ordinary name, as it was in 0.3.0.
+  const { members, primary } = view;
+  // Without backups, "repository" is an ordinary name.
   const isName = requested === "repository" && !hasRepository(view);
   if (isName && !members.some(({ name }) => name === requested)) return "backups are not set up";
   const standbys = members.filter(

@@ -22,7 +22,7 @@ export interface Update {
   readonly isRestartSuppressed: boolean;
 }
 
-/** The user who starts the automatic restarts. A field in the plan would keep older members from running them. */
+/** The user who starts the automatic restarts. */
 export const updateUser = "restart_after_update";
 
 const maxAttempts = 3;

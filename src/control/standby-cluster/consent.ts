@@ -83,8 +83,8 @@ export function mayDiscard(
   if ([source.failover, ...(source.cluster?.failovers ?? []), ...recorded].some(isLostBy)) return true;
   const isOlderThan = (token: Token) => pointedAt === null || compareTokens(pointedAt, token) < 0;
   if (timeline === undefined) return upstream.dsn === null ? isOlderThan(since) : isAccepted(standby, source);
-  // A standby leader has used the consent, which still covers older WAL on the other nodes. It is not recorded while a
-  // member runs a release before 0.5.0.
+  // A standby leader has used the consent, which still covers older WAL on the other nodes. An older state may have no
+  // record of that.
   const consent = standby.consent ?? (isAccepted(standby, source) ? { token: since, timeline } : undefined);
   return (
     consent !== undefined && isFollowed && isOlderThan(consent.token) && (shared?.timeline ?? 0) < consent.timeline

@@ -36,7 +36,7 @@ export type Successor = Pick<ControlState, "clusterId" | "standby" | "termOffset
 export function offersTo(state: Successor, servers: ReadonlyArray<{ readonly cluster: OfferReport | null }>): Offer[] {
   const offers = servers.flatMap(({ cluster }) => {
     if (cluster?.handedOver?.to !== state.clusterId) return [];
-    const { clusterId: from, handedOver, successorToken, isConfirmed = true } = cluster;
+    const { clusterId: from, handedOver, successorToken, isConfirmed = false } = cluster;
     return [{ from, ...handedOver, ...(successorToken && { successorToken }), isConfirmed }];
   });
   return offers.filter((offer) => !isSpent(state, offer));
@@ -54,7 +54,7 @@ function isSpent({ standby, termOffset }: Successor, { token, timeline, successo
   if (!wasPromoted) return false;
   // Any promotion since the offer spends it, even a forced one that knew nothing of it.
   if (successorToken !== undefined) return compareTokens(successorToken, beganAt(standby)) < 0;
-  // An offer that involved release 0.3.0 names no token, so judge by the terms. Using the offer has raised this
+  // An offer in an older log may name no token, so judge by the terms. Using the offer has raised this
   // cluster's by the margin.
   return standby.timeline === undefined && token.term + termMargin.planned <= standby.since.term;
 }

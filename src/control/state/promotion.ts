@@ -95,7 +95,7 @@ export const reportSchema = s.variant("kind", [
     isUnverified: s.optional(v.literal(true)),
     /** This node may have confirmed WAL up to here, but it is damaged after `lsn`. */
     damagedUpTo: s.optional(s.lsn),
-    /** How long the pledge took. It writes to the disks that a promotion needs. Absent before 0.9.0. */
+    /** How long the pledge took. It writes to the disks that a promotion needs. */
     pledgeMs: s.optional(s.counter),
   }),
   /**

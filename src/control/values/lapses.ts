@@ -2,7 +2,7 @@
 
 import { type Finding, warning } from "./findings.js";
 
-/** Counted by the server since its start (extension/base/lapse_stats.c). Libraries before 0.6.0 do not report it. */
+/** Counted by the server since its start (extension/base/lapse_stats.c). */
 export interface Lapses {
   readonly count: number;
   /** Includes a lapse that is still going on. */

@@ -58,7 +58,7 @@ function after(type: Body["type"], text: string, fact?: HistoryFact): ControlSta
   return cluster.state;
 }
 
-test("the sentences are those that older members read", () => {
+test("the sentences that have a fact", () => {
   assert.equal(texts.describeDrainTimeout(1500, "pooler p"), "the drain timed out after 1.5 s waiting for pooler p");
   assert.equal(texts.describeCanceledRestart("b", "noon", "why"), 'The restart of node "b" was canceled at noon: why.');
   assert.equal(

@@ -159,12 +159,10 @@ test("a container believes a CA, or that the member is too old to send one, only
   });
   const request = () => requestCa(`127.0.0.1:${node.port}`, "right");
   assert.equal(await request(), "ours");
-  answer = (session) => signInvitation(token, "right", session);
-  assert.equal(await request(), null);
   for (answer of [
     (session: Buffer) => signCa("ours", "wrong", session),
     (session: Buffer) => ({ ...signCa("ours", "right", session), ca: "theirs" }),
-    (session: Buffer) => signInvitation(token, "wrong", session),
+    (session: Buffer) => signInvitation(token, "right", session),
   ])
     await assert.rejects(request(), /does not know the join secret/);
 });

@@ -61,7 +61,6 @@ export function admit(input: LeaderInput): Admitted {
   }
   const hasAnswered = ({ id }: Member) => candidates.some(({ node }) => node === id) || isExcused(input, id);
   return {
-    election: state.current,
     evidence: [...candidates, ...ceilings].map((one) => withoutUnopened(state, ceilings, one)),
     lastPrimary: state.lastGranted?.holder ?? null,
     walEnd: ends.walEnd,

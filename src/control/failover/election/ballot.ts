@@ -40,8 +40,10 @@ export function ballotOf(input: LeaderInput, recruit: Recruit, admitted: Admitte
   const regular = [...electorate, ...outsiders.filter((member) => isReserve(state, member))];
   const reported = candidatesAmong(admitted, regular);
   const continuing = withOrigin(state, recruit, reported);
-  const count = hasSet(state.durability) ? countSet : countVoters;
-  const counted = count(input, recruit, admitted, continuing.length > 0 ? continuing : reported);
+  const counting = continuing.length > 0 ? continuing : reported;
+  const counted = hasSet(state.durability)
+    ? countSet(state, admitted, counting)
+    : countVoters(input, recruit, admitted, counting);
   const isWaived = counted.shortfall !== null && hasSet(state.durability) && recruit.allowDataLoss;
   const contenders = isWaived ? [...electorate, ...outsiders] : regular;
   const candidates = isWaived
@@ -70,7 +72,7 @@ export function withOrigin<T extends Pick<Candidate, "member" | "report">>(
 type Count = Pick<Ballot, "requirement" | "shortfall" | "absent">;
 
 /** Quorum mode needs N - k members of the set. */
-function countSet({ state }: LeaderInput, _: Recruit, admitted: Admitted, candidates: readonly Candidate[]): Count {
+function countSet(state: ControlState, admitted: Admitted, candidates: readonly Candidate[]): Count {
   const requirement = { members: state.durability.members, needed: neededPositions(state.durability) };
   const best = highest(candidates);
   const missing = shortfall(admitted, requirement, best);

@@ -42,7 +42,6 @@ export type Evidence = Candidate | Ceiling;
 
 /** The evidence of one election. */
 export interface Admitted {
-  readonly election: Token | null;
   readonly evidence: readonly Evidence[];
   /** The node that last held the lease, and so has acknowledged or inherited every commit. */
   readonly lastPrimary: NodeId | null;

@@ -59,9 +59,7 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, admitted: Admit
     const isEarly = input.now - input.raft.electedAtMs <= leaseMs / 2;
     return isEarly ? { waits: true, why: `waiting to hear from ${holder.name}, the last primary` } : nothingAtRisk;
   }
-  // Do not wait for an agent before 0.4.0. It does not say where its commits end, so every failover would have to wait.
-  const { crashWaitMs } = heard.gossip;
-  if (crashWaitMs === undefined) return nothingAtRisk;
+  const { crashWaitMs = 0 } = heard.gossip;
   // A failover that an operator requested waits even if the last primary cannot be promoted again or its limit is 0.
   // The operator is told of the wait, and can end it by accepting the loss.
   const isRequested = recruit.reason === "operator";

@@ -103,8 +103,7 @@ export function loss(state: ControlState, command: CommandOf<"loss">, place: Pla
 export const divergedWalDirectory = "pgsql_tmp.diverged";
 
 /**
- * Returns the sentence that says where the lost WAL was kept. The location comes in a notice before the `loss` entry,
- * because older members could not decode another field. There is no notice while a member runs 0.1.0.
+ * Returns the sentence that says where the lost WAL was kept. The location comes in a notice before the `loss` entry.
  */
 function whereKept({ history }: ControlState, name: string, fromLsn: Lsn): string {
   const notice = history.findLast(

@@ -42,7 +42,7 @@ export interface Definition<P extends BasePlan = BasePlan, Action = P["steps"][n
   readonly toleratesRestarts?: true;
   /** The operation may start during a failover or an outage. */
   readonly needsNoPrimary?: true;
-  /** Its steps act only through commands of 0.1.0, so the CLI runs them if the cluster cannot. */
+  /** The CLI runs its steps if the cluster cannot, because its nodes do not authenticate each other. */
   readonly runsInCli?: true;
   /** The message with which join tokens are refused while it is active. */
   readonly refusesJoins?: string;

@@ -190,7 +190,7 @@ test("a join token ends with the secret and the CA file that it was created unde
   assert.equal(predatesCredentials(token, { secrets: [next, old], caHash: "ca" }), false);
   assert.equal(predatesCredentials(token, { secrets: [next], caHash: "ca" }), true);
   assert.equal(predatesCredentials(token, { secrets: [old], caHash: "other" }), true);
-  assert.equal(predatesCredentials("0".repeat(40), { secrets: [next], caHash: "ca" }), false);
+  assert.equal(predatesCredentials("0".repeat(40), { secrets: [next], caHash: "ca" }), true);
 });
 
 test("neither a rollback nor the fallback after failed starts restores a token file or drops a revocation list", async () => {

@@ -254,7 +254,7 @@ describe("set-upstream", () => {
 
 describe("promote-cluster", () => {
   const handedOver = { to: "cluster", slot: "east", token: foreign, timeline: 4, lsn: "0/400" };
-  const stoppedAt = (lsn: string) => [remote({ handedOver: { ...handedOver, lsn } })];
+  const stoppedAt = (lsn: string) => [remote({ handedOver: { ...handedOver, lsn }, isConfirmed: true })];
   const promoting = (facts: Facts = {}) => agent({ servers: stoppedAt("0/400"), ...facts });
   const force = { allow_data_loss: true };
   const slot = "east on host=a";

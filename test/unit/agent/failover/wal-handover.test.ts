@@ -22,7 +22,10 @@ class Standby extends ScriptedNode {
   /** Returns the source's answer, or undefined for none. */
   answer: () => string | null | undefined = () => "x".repeat(0x100);
 
-  constructor(cluster = steadyCluster()) {
+  constructor(
+    cluster = steadyCluster(),
+    readonly leastStreamBytes = Number.POSITIVE_INFINITY,
+  ) {
     super(cluster, 2);
     cluster.begin();
     this.offer = { token: cluster.first, timeline: 2, endLsn: "0/380" };
@@ -37,7 +40,7 @@ class Standby extends ScriptedNode {
         transport: {
           connected: () => [1],
           streams: {
-            leastBytes: 0x100,
+            leastBytes: this.leastStreamBytes,
             open: (_from, { fromLsn }) => {
               this.streamsFrom.push(fromLsn);
               return { read: this.read, close: () => undefined };
@@ -86,8 +89,7 @@ test("a standby writes the pieces up to the end of the offer, and announces its 
 });
 
 test("one stream serves an interrupted WAL handover, and the standby gossips its progress", async () => {
-  const node = new Standby();
-  Object.assign(node.offer, { canStream: true });
+  const node = new Standby(steadyCluster(), 0x100);
   node.during.write = () => {
     node.clock.nowMs += leaseMs / 10;
   };
@@ -98,8 +100,7 @@ test("one stream serves an interrupted WAL handover, and the standby gossips its
 });
 
 test("a small amount of WAL is fetched in pieces, as is a large amount if no stream can be opened", async () => {
-  const node = new Standby();
-  Object.assign(node.offer, { canStream: true });
+  const node = new Standby(steadyCluster(), 0x100);
   node.read = () => Promise.reject(new Error("connection refused"));
   assert.equal(await node.take("0/300"), true);
   await node.take();

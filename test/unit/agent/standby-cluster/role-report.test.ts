@@ -33,7 +33,7 @@ test("a cluster that follows a new primary no longer confirms its demotion's off
   assert.deepEqual([handedOver?.to, isConfirmed], ["other", false]);
 });
 
-test("the report of a demotion's offer has only the fields that release 0.3.0 accepts", async () => {
+test("the report of a demotion's offer has only the fields that other clusters accept", async () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "demoteCluster", from: cluster.first, upstream, successor: "other", successorToken: foreign });
   const { handedOver, successorToken } = await report(released(cluster), async () => true);

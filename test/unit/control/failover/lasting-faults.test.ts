@@ -285,13 +285,6 @@ describe("Raft leadership", () => {
     assert.equal(overdue(), "transfer to 4");
   });
 
-  test("goes to a voter that answers Raft but whose gossip does not arrive", () => {
-    const cluster = steadyCluster();
-    cluster.begin();
-    const gossip = heard({ 1: {}, 3: {} }, 20_000);
-    assert.equal(decide(cluster, { selfId: 2, gossip, phaseSinceMs: 0, raft: responding(3) }), "transfer to 3");
-  });
-
   test("does not go to a primary that is unresponsive or could not win the election", () => {
     const offer = (reported: Partial<Gossip>) =>
       decide(steadyCluster(five), { selfId: 2, phaseSinceMs: 0, gossip: heard({ 1: reported }) });

@@ -26,7 +26,7 @@ function obstacle(
 const stalled = { storageVerified: false };
 const healthy = { storageVerified: true };
 
-test("healthy standbys can take over, even if they run 0.1.0 or have stopped streaming", () => {
+test("healthy standbys can take over, even if they have not checked their storage or have stopped streaming", () => {
   for (const standby of [healthy, {}, { state: "in recovery" }] as const) {
     assert.equal(obstacle([stalled, standby, standby]), "");
     assert.equal(obstacle([stalled, standby, standby], quorumCluster()), "");
@@ -67,10 +67,6 @@ test("a standby cannot take over if it lacks the marker, is tagged nofailover or
 
 test("a learner's storage does not count towards the majority", () => {
   assert.match(obstacle([stalled, healthy, null, healthy], steadyCluster(["a", "b", "c", "d"])), /no majority/);
-});
-
-test("a node on 0.1.0 does not hide a pause that another node has applied", () => {
-  assert.match(obstacle([stalled, { applied: 2, paused: true }, { applied: 3 }]), /paused/);
 });
 
 test("lag is no obstacle without a limit, or if the primary's position is unknown", () => {

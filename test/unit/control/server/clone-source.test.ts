@@ -68,7 +68,7 @@ test("without backups, a standby named repository can be copied", () => {
 
 /** Asks the primary a whether c can be cloned from `requested`. `changes` apply to the members that they name. */
 function whyNot(requested: string, changes: Record<string, Partial<MemberView>> = {}): string | null {
-  const members = ["a", "b", "c"].map((name, at) => fakeMember(at + 1, name, { version: "0.4.0", ...changes[name] }));
+  const members = ["a", "b", "c"].map((name, at) => fakeMember(at + 1, name, { ...changes[name] }));
   return whyNotCloneSource(primaryView({ members }), "c", requested);
 }
 
@@ -87,13 +87,6 @@ test("a standby that does not stream cannot be requested as the source", () => {
 
 test("a node that is being promoted does not count as a standby, although it still streams", () => {
   assert.equal(whyNot("standby", { b: { role: "promoting" } }), "no other standby is streaming");
-});
-
-test("a source cannot be chosen if the node to clone or the node that is asked runs release 0.1", () => {
-  const old = { version: "0.1.0" };
-  assert.match(whyNot("b", { c: old }) ?? "", /^node "c" runs pg_replica 0\.1\.0/);
-  assert.match(whyNot("b", { a: old }) ?? "", /^node "a" runs pg_replica 0\.1\.0/);
-  assert.equal(whyNot("b", { b: old }), null);
 });
 
 test("each kind of source has its own description", () => {

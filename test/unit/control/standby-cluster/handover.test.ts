@@ -12,7 +12,14 @@ const level = { timeline: 2, lsn: "0/300", marker: foreign };
 /** A server of a cluster that has handed over at `level`. */
 function reporting(change: Partial<OfferReport>) {
   const handedOver = { to: "cluster", slot: "east", token: foreign, timeline: 2, lsn: "0/300" };
-  const cluster = { clusterId: "east", role: "standby", standbyLeader: null, handedOver, ...change } as const;
+  const cluster = {
+    clusterId: "east",
+    role: "standby",
+    standbyLeader: null,
+    handedOver,
+    isConfirmed: true,
+    ...change,
+  } as const;
   return server({ inRecovery: true, isWritable: false, cluster, history: history(2, "0/300") });
 }
 

@@ -303,6 +303,7 @@ describe("a planned promotion", () => {
       role: "standby",
       standbyLeader: null,
       handedOver: { ...handedOver, ...change },
+      isConfirmed: true,
     } as const,
   });
   const level = { timeline: 2, lsn: "0/300", marker: foreign };

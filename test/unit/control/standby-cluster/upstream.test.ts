@@ -19,7 +19,7 @@ const handedOver: HandedOver = { to: "cluster", slot: "east", token: foreign, ti
 /** A server of a cluster that has handed over to this one. */
 function demoted(timeline: number, lsn: string, change: Partial<HandedOver> = {}): RemoteServer {
   const role = { clusterId: "east", role: "standby", standbyLeader: null } as const;
-  const cluster = { ...role, handedOver: { ...handedOver, ...change } };
+  const cluster = { isConfirmed: true, ...role, handedOver: { ...handedOver, ...change } };
   return server({ inRecovery: true, isWritable: false, cluster, history: history(timeline, lsn) });
 }
 

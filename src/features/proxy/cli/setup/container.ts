@@ -84,7 +84,6 @@ async function trustByJoinSecret({ peers, joinSecret }: Visitor): Promise<Cluste
   const ca = await Promise.any(requests).catch(({ errors }: AggregateError) =>
     Promise.reject(new Error([...new Set(errors.map(describeError))].join("\n"))),
   );
-  if (ca === null) throw new Error("its nodes run a release before 0.9.0, and must be upgraded first");
   return { ca, members: peers.map(({ name }) => name), coversServers: false };
 }
 

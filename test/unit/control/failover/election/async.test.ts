@@ -41,7 +41,7 @@ test("the loss is estimated from the highest position that any node knows of the
   const gossip = heard({ 1: { role: "primary", writeLsn: "0/210" } });
   const { loss, text } = promotion(cluster, { 2: knowing("0/300"), 3: knowing("0/220") }, { gossip });
   assert.equal(loss?.bytes, 256);
-  assert.match(text, / It is 256 bytes behind the old primary's last known position\.$/);
+  assert.match(text, / It is 256 bytes behind the old primary's last known position\. Node b may lack commits of a/);
 });
 
 test("no loss is recorded if no node has ever held the lease", () => {

@@ -163,9 +163,8 @@ test("a host that was lost with its lease does not delay the election, but a liv
   assert.match(decide({ reported, silentMs: 200 }), /waiting for a/);
 });
 
-test("nothing is awaited in quorum mode, or from an agent before 0.4.0", () => {
+test("nothing is awaited in quorum mode", () => {
   assert.match(decide({ cluster: quorumCluster(), lastCommit: "0/308" }), promotedAtOnce);
-  assert.match(decide({ reported: { crashWaitMs: undefined as unknown as number } }), promotedAtOnce);
 });
 
 test("the time limit spans all attempts of one outage", () => {
