@@ -1,6 +1,5 @@
 /** The components that maintain a running server. An agent without a server does not have them. */
 
-import type { Transport } from "../transport/types.js";
 import { ConfigApplier, type ConfigContext } from "./config/applier.js";
 import { DatabaseKeeper } from "./config/database-keeper.js";
 import { DriftMonitor } from "./config/drift-monitor.js";
@@ -32,7 +31,6 @@ import type { VolumeMonitor } from "./server/volumes.js";
 interface AttachedServerOptions {
   readonly loop: LoopLag;
   readonly network: Network;
-  readonly transport: Transport;
   readonly driver: RaftDriver;
   readonly readBarrier: ReadBarrier;
   readonly gossipTable: GossipTable;
@@ -59,7 +57,7 @@ export function attachedServer(
 ) {
   const { link, store, postmaster, saveNode, hostAddresses } = env;
   const { log, clock, config } = context;
-  const { loop, network, transport, driver, readBarrier, gossipTable } = options;
+  const { loop, network, driver, readBarrier, gossipTable } = options;
   const { serverStatus, isServerUp, lease, volumes, health, slots, retention, upstream } = options;
   const { hooks, rejoinGivenUp, onStall } = options;
   const configuration = options.configuration();
@@ -75,7 +73,7 @@ export function attachedServer(
         return options.configuration();
       },
     }),
-    database: new DatabaseKeeper(withServer(env, { ...context, lease, transport })),
+    database: new DatabaseKeeper(withServer(env, { ...context, lease })),
     nodeSaver: new NodeSaver({ ...context, saveNode, volumes }),
     successors: new SuccessorKeeper({ ...context, link, driver, gossipTable, slots, readBarrier, serverStatus }),
     archivePermit: new ArchivePermit(withServer(env, { ...context, lease })),

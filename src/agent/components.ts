@@ -268,7 +268,7 @@ export class Components {
     const { record, lease, hooks, volumes } = this;
     this.members = new MemberKeeper({
       ...context,
-      transport: this.transport,
+      transport,
       identity,
       network,
       driver,

@@ -10,7 +10,6 @@ import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { DatabaseState, MarkerDatabase } from "../../postgres/replication/marker-database.js";
 import type { LocalServer } from "../../postgres/types.js";
-import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import { Problems } from "../runtime/logger.js";
 import type { LeaseKeeper } from "../server/lease.js";
@@ -21,11 +20,8 @@ export interface DatabaseKeeperOptions
     readonly markerDatabase?: Pick<MarkerDatabase, "name" | "state" | "allowReplacement">;
   };
   readonly lease: Pick<LeaseKeeper, "token" | "open">;
-  readonly transport: { spoken(): ReadonlyMap<NodeId, number> };
 }
 
-/** The first peer protocol whose agents read a parked marker. */
-const parkingProtocol = 3;
 /** A dump creates the extension first thing, and would fail if the agent did so at the same moment. */
 const settleMs = 2000;
 /** A restore creates the database directly after dropping it. */
@@ -59,7 +55,7 @@ export class DatabaseKeeper {
     this.#isRunning = true;
     try {
       if (database.state !== this.#seen.state) this.#seen = { state: database.state, sinceMs: clock.now() };
-      await database.allowReplacement(!this.#hasOldMember());
+      await database.allowReplacement(!this.#anyUsesLogin());
       if (this.#hasBeen("new", settleMs)) await this.#restore(database.name);
     } catch (error) {
       this.#problems.warn(`could not set up the database of pg_replica: ${describeError(error)}`);
@@ -89,13 +85,9 @@ export class DatabaseKeeper {
       : null;
   }
 
-  /** An agent that is older or has no workers would stay in a renamed database, and read an outdated marker there. */
-  #hasOldMember(): boolean {
-    const { state, transport, gossip, selfName } = this.#options;
-    const spoken = transport.spoken();
-    return state().members.some(({ id, name, kind }) => {
-      const protocol = name === selfName ? parkingProtocol : (spoken.get(id) ?? state().protocol ?? 1);
-      return kind === "data" && (protocol < parkingProtocol || gossip.get(id)?.gossip.facts?.usesLogin);
-    });
+  /** An agent that has no workers would stay in a renamed database, and read an outdated marker there. */
+  #anyUsesLogin(): boolean {
+    const { state, gossip } = this.#options;
+    return state().members.some(({ id, kind }) => kind === "data" && gossip.get(id)?.gossip.facts?.usesLogin);
   }
 }

@@ -103,7 +103,7 @@ export class DriftMonitor {
   async #compareWith(primary: Member): Promise<Finding[]> {
     const { state, selfId, gossip, network } = this.#context;
     const own = await this.profile();
-    // A 0.1.0 agent gossips no configuration status and has no profile.
+    // An agent without a server gossips no configuration status and has no profile.
     if (own === null || primary.id === selfId || gossip.get(primary.id)?.gossip.config === undefined) return [];
     const theirs = parseProfile(await askMember(network, primary, "profile", {}));
     return findDrift(own, theirs, primary.name, isElectable(memberById(state(), selfId)));

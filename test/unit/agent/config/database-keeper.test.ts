@@ -2,16 +2,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DatabaseKeeper } from "../../../../src/agent/config/database-keeper.js";
 import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
+import type { Heard } from "../../../../src/control/peers/heard.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import type { DatabaseState } from "../../../../src/postgres/replication/marker-database.js";
-import { steadyCluster } from "../../control/fixtures.js";
+import { gossip, steadyCluster } from "../../control/fixtures.js";
 import { nodeContext } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";
 
 function primary() {
   const cluster = steadyCluster(["a", "b", "c"]);
   const clock = new SteppedClock();
-  const spoken = new Map<number, number>();
+  const heard = new Map<number, Heard>();
   const lease = { token: cluster.first, open: true };
   const marked: Token[] = [];
   const database = {
@@ -29,7 +30,7 @@ function primary() {
     lease,
     config: () => ({ markerKey: "key" }) as AgentConfig,
     state: () => cluster.state,
-    transport: { spoken: () => spoken },
+    gossip: heard,
     server: {
       markerDatabase: database,
       writeMarker: async ({ token }) => {
@@ -44,22 +45,16 @@ function primary() {
       await clock.advance(1000);
     }
   };
-  return { keeper, database, spoken, lease, marked, run };
+  return { keeper, database, heard, lease, marked, run };
 }
 
-test("the database may be replaced unless a member runs a release before 0.4.0", async () => {
-  const { database, spoken, run } = primary();
-  spoken.set(3, 3);
+test("the database may be replaced unless a member's agent has no workers", async () => {
+  const { database, heard, run } = primary();
   await run(1);
-  assert.equal(database.mayPark, false, "b has not been seen");
-  for (const [protocol, mayPark] of [
-    [2, false],
-    [3, true],
-  ] as const) {
-    spoken.set(2, protocol);
-    await run(1);
-    assert.equal(database.mayPark, mayPark);
-  }
+  assert.equal(database.mayPark, true);
+  heard.set(2, { receivedAtMs: 0, gossip: gossip(2, { facts: { usesLogin: true } }) });
+  await run(1);
+  assert.equal(database.mayPark, false);
 });
 
 test("only an open primary puts the marker back, after giving a dump time to create the extension", async () => {
