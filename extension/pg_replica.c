@@ -20,6 +20,7 @@
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
 #include "nodes/pg_list.h"
+#include "postmaster/bgworker_internals.h"
 #include "postmaster/postmaster.h"
 #include "replication/slot.h"
 #include "storage/fd.h"
@@ -397,6 +398,42 @@ raise_limits(bool as_primary)
 				 errdetail("A standby needs at least the values recorded in pg_control. Lower them on the primary first.")));
 }
 
+/*
+ * Registers the supervisor and the agent's workers, and raises max_worker_processes if the libraries that were loaded
+ * earlier have left too few slots. PostgreSQL itself would only log that, and start without the workers.
+ */
+static void
+register_workers(void)
+{
+	int			configured = max_worker_processes;
+	int			needed = 0;
+#if PG_VERSION_NUM >= 180000
+	dlist_iter	iter;
+#else
+	slist_iter	iter;
+#endif
+
+	max_worker_processes = PG_INT32_MAX;
+	pg_replica_register_supervisor();
+	pg_replica_register_workers();
+	max_worker_processes = configured;
+
+#if PG_VERSION_NUM >= 180000
+	dlist_foreach(iter, &BackgroundWorkerList)
+		needed++;
+#else
+	slist_foreach(iter, &BackgroundWorkerList)
+		needed++;
+#endif
+	if (needed <= configured)
+		return;
+	force_setting("max_worker_processes", psprintf("%d", needed));
+	ereport(LOG,
+			(errmsg("pg_replica: starting with max_worker_processes = %d instead of %d", needed, configured),
+			 errdetail("The lower value leaves no room for the background workers of pg_replica."),
+			 errhint("Raise max_worker_processes on every node.")));
+}
+
 #if PG_VERSION_NUM >= 140000 && defined(HAVE_SYNCFS)
 /*
  * True unless a main subdirectory is missing or is a mount point. syncfs() would miss such a volume, because PostgreSQL
@@ -530,6 +567,5 @@ _PG_init(void)
 	prefer_short_keepalives();
 	raise_limits(as_primary);
 	pg_replica_install_hooks();
-	pg_replica_register_supervisor();
-	pg_replica_register_workers();
+	register_workers();
 }

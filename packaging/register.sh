@@ -77,8 +77,7 @@ release_proxies() {
 
 remove() {
   rename_listing "$listing" "$listing.unlisted"
-  # The caches in agent/ are those of 0.7.0, which an upgrade of an RPM package leaves behind.
-  rm -f "$share/launcher.cache" "$share"/agent/*.cache
+  rm -f "$share/launcher.cache"
   update-alternatives --remove pg_replica "$bindir/pg_replica"
   for unit in $units; do
     if has_systemd; then stop_if_ours "$unit"; fi

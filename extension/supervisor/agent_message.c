@@ -337,14 +337,10 @@ append_server(StringInfo json)
 	json_append_number(json, "postmasterPid", PostmasterPid);
 	json_append_flag(json, "dataChecksums", DataChecksumsEnabled());
 	json_append_text(json, "configFile", ConfigFileName);
-	/* Report the workers only if both exist. The SQL worker is registered last. */
-	if (pg_replica_worker_socket(WORKER_SQL) != NULL)
-	{
-		json_open(json, "workers", '{');
-		json_append_text(json, "control", pg_replica_worker_socket(WORKER_CONTROL));
-		json_append_text(json, "sql", pg_replica_worker_socket(WORKER_SQL));
-		appendStringInfoChar(json, '}');
-	}
+	json_open(json, "workers", '{');
+	json_append_text(json, "control", pg_replica_worker_socket(WORKER_CONTROL));
+	json_append_text(json, "sql", pg_replica_worker_socket(WORKER_SQL));
+	appendStringInfoChar(json, '}');
 	appendStringInfoChar(json, '}');
 }
 
@@ -387,7 +383,6 @@ agent_message_config(const char *marker_key)
 		json_append_number(&json, "maximumLagTimeMs", pg_replica_maximum_lag_time_ms);
 	json_append_number(&json, "walSpaceReserve", (int64) pg_replica_wal_space_reserve_mb * 1024 * 1024);
 	json_append_number(&json, "connectionWaitMs", pg_replica_connection_wait_ms);
-	json_append_flag(&json, "takesSuccessors", true);
 	for (const PgReplicaShellHook *hook = pg_replica_shell_hooks; hook->field != NULL; hook++)
 		json_append_text(&json, hook->field, hook->command);
 	json_append_number(&json, "drainTimeoutMs", pg_replica_drain_timeout_ms);

@@ -22,7 +22,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "port/pg_bswap.h"
-#include "postmaster/bgworker_internals.h"
+#include "postmaster/bgworker.h"
 #include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
@@ -271,7 +271,6 @@ pg_replica_register_workers(void)
 {
 	for (int i = 0; i < lengthof(workers); i++)
 	{
-		const void *last_registered = BackgroundWorkerList.head.next;
 		BackgroundWorker worker;
 
 		memset(&worker, 0, sizeof(worker));
@@ -284,9 +283,7 @@ pg_replica_register_workers(void)
 		strlcpy(worker.bgw_library_name, "pg_replica", BGW_MAXLEN);
 		strlcpy(worker.bgw_function_name, "pg_replica_worker_main", BGW_MAXLEN);
 		RegisterBackgroundWorker(&worker);
-		/* If max_worker_processes is too low, PostgreSQL only logs that. The agent then uses a login. */
-		if (BackgroundWorkerList.head.next != last_registered)
-			listen_for_agent(&workers[i]);
+		listen_for_agent(&workers[i]);
 	}
 }
 

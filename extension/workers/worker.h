@@ -15,7 +15,7 @@ typedef enum WorkerKind
 
 extern void pg_replica_register_workers(void);
 
-/* The name of the worker's abstract socket, or NULL if the worker could not be registered. */
+/* The name of the worker's abstract socket. */
 extern const char *pg_replica_worker_socket(WorkerKind kind);
 
 #pragma GCC visibility pop

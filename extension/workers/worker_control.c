@@ -222,13 +222,6 @@ flush_record(List *arguments, StringInfo result)
 	json_append_lsn(result, NULL, end);
 }
 
-static void
-switch_wal(List *arguments, StringInfo result)
-{
-	require_lease();
-	(void) RequestXLogSwitch(false);
-}
-
 /* Does not wait. On a primary, the checkpoint is complete once the last redo position has reached the returned one. */
 static void
 request_checkpoint(List *arguments, StringInfo result)
@@ -311,7 +304,6 @@ const WorkerCommand pg_replica_control_commands[] = {
 	{"wake-recovery", 0, wake_recovery},
 	{"terminate-readers", 0, terminate_readers},
 	{"flush-record", 0, flush_record},
-	{"switch-wal", 0, switch_wal},
 	{"request-checkpoint", 0, request_checkpoint},
 	{"checkpoint-progress", 0, report_checkpoint_progress},
 	{"hold-transactions", 1, hold_transactions},

@@ -71,7 +71,6 @@ prepare_volume() {
 }
 
 run_witness() {
-  [ -z "$own_files" ] || die "a witness needs PG_REPLICA_JOIN_SECRET or PG_REPLICA_JOIN_TOKEN; with your own files, run \"pg_replica witness\""
   pg_replica container-witness
   forget_secrets
   exec pg_replica witness "$@"
@@ -84,41 +83,6 @@ link_join_secret() {
 }
 
 forget_secrets() { unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_SOURCE PG_REPLICA_JOIN_TOKEN PG_REPLICA_PROXY_TOKEN; }
-
-# An empty directory may be a lost volume, so the peers decide whether this node joins or creates the cluster.
-create_node_from_own_files() {
-  set -- --node-id "${PG_REPLICA_NODE_ID:-$(hostname)}" --peers "$PG_REPLICA_PEERS" \
-    --raft-port "${PG_REPLICA_RAFT_PORT:-7400}" --secret-file "$PG_REPLICA_SECRET_FILE"
-  if [ -n "${PG_REPLICA_JOIN:-}" ]; then member=$(pg_replica discover "$@" --from "$PG_REPLICA_JOIN") || exit
-  elif [ "${PG_REPLICA_NEW_CLUSTER:-}" = on ]; then member=
-  else member=$(pg_replica discover "$@" --first) || exit
-  fi
-  port=${PGPORT:-5432}
-  set -- "$@" -D "$PGDATA" --port "$port" --http-port "${PG_REPLICA_HTTP_PORT:-8008}" \
-    --advertise-dsn "host=${PG_REPLICA_HOST:-$(hostname)} port=$port user=postgres dbname=postgres passfile=$PG_REPLICA_PASSFILE"
-  if [ -n "${PG_REPLICA_SOCKETS:-}" ]; then set -- "$@" --set "unix_socket_directories=$PG_REPLICA_SOCKETS"; fi
-  if [ -n "$member" ]; then pg_replica join "$@" --from "$member"
-  else pg_replica init "$@" --pwfile "${PG_REPLICA_PWFILE:?must name the file with the superuser's password}" || exit
-  fi
-}
-
-# The variables of release 0.3.0, with which the operator supplies the secret and the passwords, and nodes use no TLS.
-use_own_files() {
-  : "${PG_REPLICA_PEERS:?must name all nodes: name=host:7400,...}"
-  : "${PG_REPLICA_SECRET_FILE:?must name the file with the cluster secret}"
-  : "${PG_REPLICA_PASSFILE:?must name the password file}"
-  [ $# = 0 ] || echo "warning: server arguments are ignored together with PG_REPLICA_PASSFILE" >&2
-  # That release's default PGDATA was the volume itself, which leaves no lasting place for generated credentials.
-  if [ -e "$volume/PG_VERSION" ] || [ -e "$volume/pg_replica/meta" ]; then PGDATA=$volume
-  elif [ -w "$volume" ] && [ -w /var/run/postgresql ] && [ -L /var/lib/pg_replica ] && ! mountpoint -q "$PGDATA"; then link_credentials
-  fi
-  # A member whose data directory was emptied has left PGDATA.node, and supervise clones it again.
-  if [ ! -e "$PGDATA/PG_VERSION" ] && [ ! -e "$PGDATA/pg_replica/meta" ] && [ ! -e "$PGDATA.node" ]; then
-    # The cluster may not have a primary yet.
-    until create_node_from_own_files; do sleep 2; done
-  else pg_replica container-origin "$PGDATA"
-  fi
-}
 
 case ${1:--} in -*) set -- postgres "$@" ;; esac
 case $1 in
@@ -133,7 +97,8 @@ esac
 
 PGDATA=$(realpath -ms -- "${PGDATA:?must name the data directory}")
 volume=$(dirname "$PGDATA")
-own_files=${PG_REPLICA_PASSFILE:-}${PG_REPLICA_SECRET_FILE:-}
+[ -z "${PG_REPLICA_PASSFILE:-}" ] ||
+  die "PG_REPLICA_PASSFILE is no longer supported; keep the files mounted, and set PG_REPLICA_JOIN_SECRET instead (see \"Before upgrading\" in the changelog of 0.10.0)"
 read_file_variables
 [ "$(id -u)" != 0 ] || become_postgres "$@"
 name_user
@@ -141,11 +106,12 @@ command=$1
 shift
 [ "$command" != pooler ] || exec pg_replica-pooler "$@"
 make_private
-[ -n "$own_files" ] || link_credentials
+link_credentials
 [ "$command" != pg_replica ] || exec pg_replica "$@"
 [ "$command" != witness ] || run_witness "$@"
 
-if [ -n "$own_files" ]; then use_own_files "$@"; else prepare_volume "$@"; link_join_secret; fi
+prepare_volume "$@"
+link_join_secret
 forget_secrets
 # The subshell leaves this process to tini, so that supervise has only children of its own.
 [ ! -e "$PGDATA.restored" ] || (pg_replica container-restored "$PGDATA" &)

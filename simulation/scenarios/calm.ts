@@ -1,6 +1,6 @@
 /** The knobs of a scenario: fast, healthy machines in asynchronous mode. The seed only varies their timing. */
 
-import { assumedSettings } from "../../src/control/config/agent-config.js";
+import { witnessSettings } from "../../src/control/config/agent-config.js";
 import { Injector } from "../engine/injector.js";
 import { disabledKnobs, type Knobs } from "../engine/knobs.js";
 import type { StackOptions } from "../stacks/options.js";
@@ -43,7 +43,7 @@ const servers: Partial<ClusterKnobs> = {
   vetoChance: 0,
   slowHookChance: 0,
   unresponsiveTimeoutMs: 5 * leaseMs,
-  failoverDelayMs: assumedSettings.failoverDelayMs,
+  failoverDelayMs: witnessSettings.failoverDelayMs,
   leaseWaitMs: 10_000,
 
   writeEveryMs: 100,

@@ -37,7 +37,7 @@ export const retention: readonly Mutant[] = [
     "1",
     "The chosen node keeps a transaction that began before its catalog guard was lowered.",
     copier,
-    { "await access.endOldReaders(this.#listing);": "" },
+    { "await access.endOldReaders();": "" },
     carrying,
   ),
   bug(

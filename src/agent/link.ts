@@ -27,14 +27,14 @@ export interface Link {
   expire(): Promise<SharedLease>;
   /** Returns the replay position, even if the server rejects connections. */
   replay(): Promise<ReplayEnd>;
-  /** Reads the server's state from shared memory. The 0.1.0 library does not understand this request. */
+  /** Reads the server's state from shared memory. */
   status(): Promise<SharedStatus>;
   /** Holds new connections until writes are enabled, for at most `pg_replica.connection_wait` from now. */
   holdConnections(): void;
   admitConnections(): void;
   /** Lets a superuser remove what blocks the marker, until the lease is opened, expired or replaced. */
   allowRepair(): void;
-  /** Names the standbys that logical replication waits for. Needs `takesSuccessors` in the configuration. */
+  /** Names the standbys that logical replication waits for. */
   setSuccessors(successors: Successors): Promise<LogicalStreams>;
   stopServer(mode: "fast" | "immediate"): void;
 }

@@ -21,16 +21,6 @@ import { archiveRequest } from "./standby-cluster/archive.js";
 type RoundTrip = (id: NodeId) => number | null;
 type Reporter = { readonly findings: readonly Finding[] };
 
-const loginFallback = findingOf(
-  { usesLogin: true },
-  warning(
-    "workers",
-    "max_worker_processes",
-    "the agent has no background workers, so a failover depends on a local login and a free connection",
-    "Restart the server if pg_replica was upgraded. Otherwise raise max_worker_processes by 2 on every node and restart.",
-  ),
-);
-
 export function readinessInputs(
   {
     selfId,
@@ -92,7 +82,6 @@ export function readinessInputs(
       ...checkLeaseWait(config()),
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
-      ...(serverStatus.observation?.usesLogin ? [loginFallback] : []),
     ],
     // These find the damage and the hangs that make a node's copy of the data unsound.
     areFactsStale: () => stalls.part.isFailing || storageWatch.part.isFailing || features.areFactsStale,

@@ -2,13 +2,12 @@
 
 import { join } from "node:path";
 import { describeError } from "../control/errors.js";
-import { countClients } from "./access/end-clients.js";
-import { createLoginAccess } from "./access/login-access.js";
+import { countClients } from "./access/count-clients.js";
 import { createLoginRoles } from "./access/login-roles.js";
 import { LostClients } from "./access/lost-clients.js";
 import { openTransactions } from "./access/open-transactions.js";
-import type { Deadlines, ServerAccess } from "./access/types.js";
-import { canUseWorkers, createWorkerAccess, type Workers } from "./access/worker-access.js";
+import type { Deadlines } from "./access/types.js";
+import { createWorkerAccess, type Workers } from "./access/worker-access.js";
 import { probeConnection } from "./client/connection-probe.js";
 import { Configurator, type ServerContext } from "./config/configure.js";
 import type { DisabledLine } from "./config/rejected-lines.js";
@@ -60,8 +59,7 @@ export interface LocalServerOptions {
   readonly stateDir?: string;
   readonly log: ServerContext["log"];
   readonly deadlines?: Partial<Deadlines>;
-  /** Undefined if the server has no workers; the agent then logs in. */
-  readonly workers?: Workers | undefined;
+  readonly workers: Workers;
   /** Asks the supervisor how far a server that rejects connections has recovered. */
   readonly askReplay: () => Promise<ReplayEnd>;
   readonly askArchive?: AskArchive;
@@ -76,9 +74,8 @@ const idleCheckEveryMs = 5000;
 export function createLocalServer(options: LocalServerOptions): LocalServer {
   const { pgdata, log, askReplay, askArchive, onLineDisabled = () => undefined } = options;
   const deadlines = { ...defaultDeadlines, ...options.deadlines };
-  const workers = canUseWorkers() ? options.workers : undefined;
   const common = { ...options, dsn: () => options.dsn, deadlines };
-  const access: ServerAccess = workers ? createWorkerAccess(workers, common) : createLoginAccess(common);
+  const access = createWorkerAccess(options.workers, common);
   const context = { access, configurator: new Configurator(access, onLineDisabled), log };
   const marker = new MarkerReader(access.sql, (message) => log("warning", message));
   const markerDatabase = new MarkerDatabase(access, marker, common.dsn);
@@ -109,7 +106,6 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
         ...seen,
         ...(idle.isIdle ? { checkpointTimeoutMs: null } : {}),
         ...((await isAtAbandonedSwitch(pgdata, seen)) && { isAtAbandonedSwitch: true }),
-        usesLogin: workers === undefined,
       };
     },
     pledge: async (request) => {
@@ -159,10 +155,6 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     },
     setSyncList: (list, deadlineMs, onProgress) => syncList.set(list, deadlineMs, onProgress),
     writeRecord: () => access.flushRecord(),
-    switchWal: async () => {
-      await access.switchWal();
-      await access.flushRecord();
-    },
     isFlushedBy: async (list, lsn) => isFlushedBy((await access.status()).senders, list, lsn),
     maintainSlots: async (wanted) => {
       if (await maintainSlots(access, wanted, log)) await access.checkpoint();
@@ -184,9 +176,8 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       if (flushLsn === undefined) throw new ServerError("SERVER_STATE", "the server is in recovery");
       return flushLsn;
     },
-    holdTransactions: async (ms) => access.holdTransactions?.(ms),
+    holdTransactions: (ms) => access.holdTransactions(ms),
     openTransactions: () => openTransactions(access.sql),
-    endSessions: () => access.disconnect(),
     countCommits: (piece, deadlineMs) => countCommits(options, piece, deadlineMs),
     unflushedToken: () => readUnflushedToken(stateDir),
     relaxedToken: () => readRelaxedToken(stateDir),

@@ -22,10 +22,6 @@ export interface ServerObservation {
     readonly isFollowing: boolean;
     readonly hasReceiver?: true;
   };
-  /** The server is running but refuses the agent: it has no free connection, or the agent's role cannot log in. */
-  readonly refusing: boolean;
-  /** True if the background workers are unavailable, so that the agent depends on a SQL login. */
-  readonly usesLogin?: boolean;
   readonly lapses?: Lapses;
   readonly inRecovery: boolean | null;
   readonly timeline: number | null;

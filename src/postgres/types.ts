@@ -68,8 +68,6 @@ export interface LocalServer {
   setSyncList(list: SyncList, deadlineMs: number, onProgress?: () => void): Promise<void>;
   /** Writes and flushes a WAL record without waiting for standbys. A standby that flushes it has all earlier WAL. */
   writeRecord(): Promise<Lsn>;
-  /** Switches to the next WAL segment and writes a record in it. */
-  switchWal(): Promise<void>;
   /** Whether `list.acks` of `list.members` have flushed everything up to `lsn`. */
   isFlushedBy(list: SyncList, lsn: Lsn): Promise<boolean>;
   /**
@@ -104,11 +102,8 @@ export interface LocalServer {
   /** Makes new client transactions wait for the next `ms`; 0 releases them. */
   holdTransactions(ms: number): Promise<void>;
   openTransactions(): Promise<OpenTransaction[]>;
-  /**
-   * Closes this agent's connections and briefly waits for their backends to exit, which speeds up a following shutdown.
-   * The connections reopen on demand.
-   */
-  endSessions(): Promise<void>;
+  /** Called last before a switchover stops the server. Only models have it, to check that moment. */
+  endSessions?(): Promise<void>;
   /** Counts the commits in a range of this server's WAL. @throws if the WAL cannot be read in time */
   countCommits(piece: WalPiece, deadlineMs: number): Promise<number>;
   /** See `readUnflushedToken`. Absent in the simulator. */
@@ -123,8 +118,8 @@ export interface LocalServer {
   readonly divergedWal?: { keep(divergence: Divergence): Promise<KeptWal | null>; prune(): Promise<string[]> };
   /** Runs one short read-only query as a superuser. Values are returned as `to_json` renders them. */
   inspect: Inspect;
-  /** Undefined if the server has no workers. */
-  readonly parser?: ConfigParser | undefined;
+  /** Absent in the simulator, and without a server. */
+  readonly parser?: ConfigParser;
   /** Absent in the simulator. */
   readonly sql?: Statements;
   /** Absent without a server. */

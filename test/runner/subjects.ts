@@ -129,7 +129,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
     /^src\/(cli\/manage|agent\/(commands|requests|api))\//,
     "interfaces/surfaces switchover/switchover restart/planned manual/procedures",
   ],
-  [/^src\/cli\/container\/|^packaging\/(container|helm)\//, "bad-input/first-run packaging/packages packaging/image"],
+  [/^src\/cli\/container\/|^packaging\/(container|helm)\//, "packaging/packages packaging/image"],
   [/^packaging\/move-functions\.sh$/, "manual/hosted packaging/packages"],
   [
     /^packaging\/(?!container|helm)|^src\/cli\/(install\/|launcher)|^scripts\//,

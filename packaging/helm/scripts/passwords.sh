@@ -4,7 +4,7 @@ set -u
 # With this name, the login runs no triggers of users.
 export PGAPPNAME='pg_replica passwords' PGCONNECT_TIMEOUT=10
 
-# A database from before 0.6.0 has no record of its Secrets, and keeps any password that ALTER ROLE has given it.
+# A database without a record of its Secrets keeps any password that ALTER ROLE has given it.
 # In another namespace, its Secrets are new.
 has_new_secrets=false
 [ -z "${PG_REPLICA_COPIED_TO:-}${PG_REPLICA_MOVED_TO:-}" ] || has_new_secrets=true

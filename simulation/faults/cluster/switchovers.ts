@@ -36,9 +36,8 @@ export function withWaits(cluster: Cluster, process: AgentProcess, server: Local
       return server.checkpoint(onProgress);
     },
     openTransactions: () => server.openTransactions().then(() => (world.nowMs < busyUntilMs ? [transaction] : [])),
-    endSessions: () => {
+    endSessions: async () => {
       cluster.observer.endingSessions(process, checkpointAtMs, busyUntilMs);
-      return server.endSessions();
     },
   };
 }

@@ -1,7 +1,7 @@
 /** A modelled server, together with the files and faults of its machine that outlive an agent process. */
 
 import type { VoteOnlyPurpose } from "../../../src/agent/runtime/mode.js";
-import { type AgentConfig, assumedSettings } from "../../../src/control/config/agent-config.js";
+import { type AgentConfig, witnessSettings } from "../../../src/control/config/agent-config.js";
 import { noHooks } from "../../../src/control/config/hooks.js";
 import { whyUnexpectedSource } from "../../../src/control/failover/lineage/lineage.js";
 import { exitTurnTimeoutMs } from "../../../src/control/membership/exit-turn.js";
@@ -182,7 +182,7 @@ export class AgentHost extends Server<HostCluster> {
       port: 1,
     }));
     this.config = {
-      ...assumedSettings,
+      ...witnessSettings,
       nodeId: name,
       kind,
       tags,
@@ -216,7 +216,6 @@ export class AgentHost extends Server<HostCluster> {
       httpConfigTokenFile: "",
       restartAfterUpdate: "auto",
       connectionWaitMs: 1000,
-      takesSuccessors: cluster.knobs.retention,
       ...noHooks,
       onRoleChange: "notify",
       prePromote: vetoChance + slowHookChance > 0 ? "fence" : "",

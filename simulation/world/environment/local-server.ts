@@ -193,7 +193,6 @@ export function modelServer(
       }
     },
     writeRecord: () => process.step(0, "write a record", () => undefined).then(writeRecord),
-    switchWal: async () => void (await writeRecord()),
     probeCommit: async (_markerKey, leastDeadlineMs = 0) =>
       void (await writeRecord(Math.max(writeTimeoutMs, leastDeadlineMs), true)),
     tableVolumes: async () =>
@@ -245,7 +244,6 @@ export function modelServer(
     terminateReaders: async () => 0,
     holdTransactions: () => query("hold transactions", () => undefined),
     openTransactions: () => query("list transactions", () => []),
-    endSessions: () => process.askSupervisor("end sessions", () => undefined),
     inspect: () => Promise.reject(refusal("the model runs no SQL", "0A000")),
     close: async () => undefined,
   };

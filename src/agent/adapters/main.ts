@@ -44,7 +44,7 @@ export async function runAgent(openParts: () => Parts): Promise<void> {
     onSupervisorGone: () => (agent === null ? process.exit(0) : agent.supervisorGone()),
     onPostmasterGone: () => (agent === null ? process.exit(0) : agent.postmasterGone()),
     onProtocolError: (text) => {
-      const problem = `${text}; the extension and the agent have different versions`;
+      const problem = `${text}. Restart PostgreSQL with the service manager, so that it loads the installed release. A running server can be upgraded only from 0.9.0 or later`;
       exit(1, `error: ${problem}`, problem);
     },
   });

@@ -19,7 +19,6 @@ export const noServer: LocalServer = {
   followViaConfigFile: refuse,
   setSyncList: refuse,
   writeRecord: refuse,
-  switchWal: refuse,
   isFlushedBy: refuse,
   writeMarker: refuse,
   // A witness has no replication slots.
@@ -30,7 +29,6 @@ export const noServer: LocalServer = {
   checkpoint: refuse,
   holdTransactions: refuse,
   openTransactions: refuse,
-  endSessions: async () => {},
   countCommits: refuse,
   countClients: refuse,
   terminateReaders: refuse,

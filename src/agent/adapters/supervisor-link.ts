@@ -6,7 +6,7 @@
 import { Socket } from "node:net";
 import { StringDecoder } from "node:string_decoder";
 import * as v from "valibot";
-import { type AgentConfig, assumedSettings } from "../../control/config/agent-config.js";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { mapHooks } from "../../control/config/hooks.js";
 import type { Mode } from "../../control/durability/mode.js";
 import type { LogicalStreams, Successors } from "../../control/server/successors.js";
@@ -48,16 +48,15 @@ export const configSchema = v.object({
   isModeSet: v.exactOptional(v.boolean()),
   failoverTimeoutMs: v.number(),
   advertiseDsn: v.string(),
-  replicationUser: v.optional(v.string(), assumedSettings.replicationUser),
-  connectionWaitMs: v.optional(v.number(), assumedSettings.connectionWaitMs),
-  takesSuccessors: v.optional(v.boolean(), assumedSettings.takesSuccessors),
-  drainTimeoutMs: v.optional(v.number(), assumedSettings.drainTimeoutMs),
+  replicationUser: v.string(),
+  connectionWaitMs: v.number(),
+  drainTimeoutMs: v.number(),
   prePromoteTimeoutMs: v.exactOptional(v.number()),
-  unresponsiveTimeoutMs: v.optional(v.number(), assumedSettings.unresponsiveTimeoutMs),
-  failoverDelayMs: v.optional(v.number(), assumedSettings.failoverDelayMs),
-  leaseWaitMs: v.optional(v.number(), assumedSettings.leaseWaitMs),
-  restartAfterUpdate: v.optional(v.picklist(["auto", "on", "off"]), assumedSettings.restartAfterUpdate),
-  crashRecoveryTimeoutMs: v.optional(v.number(), assumedSettings.crashRecoveryTimeoutMs),
+  unresponsiveTimeoutMs: v.number(),
+  failoverDelayMs: v.number(),
+  leaseWaitMs: v.number(),
+  restartAfterUpdate: v.picklist(["auto", "on", "off"]),
+  crashRecoveryTimeoutMs: v.number(),
   stateDir: v.string(),
   tags: v.pipe(v.looseObject({}), v.transform(knownTags), tagsSchema, v.transform(effectiveTags)),
   secretFile: v.string(),
@@ -72,10 +71,10 @@ export const configSchema = v.object({
   httpProtectReads: v.boolean(),
   logLevel: v.picklist(["debug", "info", "warning", "error"]),
   maximumLagOnFailover: v.number(),
-  hasDefaultLagSize: v.optional(v.boolean(), assumedSettings.hasDefaultLagSize),
+  hasDefaultLagSize: v.boolean(),
   maximumLagTimeMs: v.exactOptional(v.number()),
   walSpaceReserve: v.number(),
-  ...mapHooks(() => v.optional(v.string(), "")),
+  ...mapHooks(() => v.string()),
   server: v.object({
     pgdata: v.string(),
     bindir: v.string(),
@@ -270,7 +269,9 @@ export class SupervisorLink implements Link {
     const message = parseMessage(line);
     if (message === null) {
       this.events.onProtocolError(
-        `the supervisor sent a message that this agent does not understand: ${line.slice(0, 200)}`,
+        line.startsWith('{"type":"config"')
+          ? "the server has loaded a library of pg_replica that this agent cannot work with"
+          : `the supervisor sent a message that this agent does not understand: ${line.slice(0, 200)}`,
       );
       return;
     }

@@ -7,6 +7,7 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { splitAddress } from "../../control/diagnosis/view.js";
+import { AgentError } from "../errors.js";
 import { describeError } from "../../control/errors.js";
 import { createServerConfiguration } from "../../postgres/cluster-config/server-configuration.js";
 import { hasCrashed, pollControlFile } from "../../postgres/formats/control-file.js";
@@ -84,7 +85,7 @@ export function systemEnvironment(
     const containment = new Containment({ log: agent.log, clock: systemClock, scope: partScope });
     const { network, endpoints, provisioning, renewed } = sockets(agent, parts, runTask, containment);
     const processes = localPostmaster(agent, link);
-    const configured = { installation: agent.config().server, inspect: server.inspect, parser: server.parser };
+    const { inspect, parser } = server;
     return {
       network,
       endpoints,
@@ -97,7 +98,8 @@ export function systemEnvironment(
         return agent.hasServer ? server : noServer;
       },
       postmaster: processes,
-      configuration: agent.hasServer ? createServerConfiguration(configured, processes) : undefined,
+      configuration:
+        parser && createServerConfiguration({ installation: agent.config().server, inspect, parser }, processes),
       link,
       runHook,
       hostAddresses,
@@ -135,6 +137,14 @@ export function systemEnvironment(
 
 function localServer(agent: AgentHandle, link: Link, runTask: RunTask): LocalServer {
   const { server, markerKey } = agent.config();
+  if (server.workers === undefined) {
+    const message = "the server has started with the library of 0.9.0, which found too few background worker slots";
+    throw new AgentError("no-workers", message, "Restart PostgreSQL with the service manager.");
+  }
+  // Before 20.8, Node.js cannot reliably connect to the workers' abstract sockets.
+  if (/^20\.[0-7]\./.test(process.versions.node)) {
+    throw new AgentError("old-node", `Node.js ${process.versions.node} is too old`, "Install Node.js 20.8 or later.");
+  }
   return createLocalServer({
     ...server,
     markerKey,
@@ -149,7 +159,7 @@ function localServer(agent: AgentHandle, link: Link, runTask: RunTask): LocalSer
     log: (level, message) => agent.log[level](message),
     askReplay: () => link.replay(),
     askArchive: (range) => runTask("findArchivedTimelines", { installation: agent.config().server, range }),
-    workers: server.workers && { ...server.workers, postmasterPid: server.postmasterPid, status: () => link.status() },
+    workers: { ...server.workers, postmasterPid: server.postmasterPid, status: () => link.status() },
     onLineDisabled: (line) => agent.lineDisabled(line),
   });
 }

@@ -133,7 +133,7 @@ export class Switchover {
       }
       const timeoutMs = drainTimeoutMs(drain, config().drainTimeoutMs, poolers.connected().length > 0);
       if (timeoutMs > 0) failUnlessForced(await this.#drain(timeoutMs, () => this.#nextPoll(signal)));
-      await server.endSessions();
+      await server.endSessions?.();
       signal.throwIfAborted();
       const why = this.#whyNoCandidate();
       if (why !== null) throw new Error(why);

@@ -1,6 +1,6 @@
 /**
- * Searches the WAL for the removal of catalog rows that a slot needs. This is necessary while the record is not marked as checked:
- * after a promotion by release 0.3.0, a session could remove such rows.
+ * Searches the WAL for the removal of catalog rows that a slot needs. This is necessary while the record is not marked as checked.
+ * A former primary clears that mark if it has an unrecorded slot, which may have returned with a restored disk.
  */
 import { describeError } from "../../control/errors.js";
 import { earlierLsn, harms, type Removal, withRemoval } from "../../control/retention/slot-rules.js";

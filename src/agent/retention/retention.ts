@@ -157,8 +157,7 @@ export class Retention {
     const { local, audit, archive, declared } = this.#parts;
     await this.#queue.run(async () => {
       const listing = await local.access.list().catch((error: unknown) => {
-        // Ignore the error if no slot was ever recorded. Without workers, listing needs a login, which must not delay
-        // such a cluster.
+        // Ignore the error if no slot was ever recorded. It must not delay the promotion of such a cluster.
         if (this.#options.state().slots !== undefined) throw error;
       });
       if (!listing?.inRecovery || !tokensEqual(this.#options.state().current, token)) return;

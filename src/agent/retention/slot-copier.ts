@@ -1,6 +1,5 @@
 /** Brings a standby's slots to their recorded states: periodically, and once more before a promotion. */
 
-import { describeError } from "../../control/errors.js";
 import type { Origin } from "../../control/retention/origins.js";
 import {
   covers,
@@ -17,7 +16,6 @@ import { type Finding, findingOf, warning } from "../../control/values/findings.
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
-import { ServerError } from "../../postgres/errors.js";
 import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
 import { warnAndRecord } from "../server/history-notes.js";
 import type { CatalogAudit } from "./catalog-audit.js";
@@ -91,9 +89,7 @@ export class SlotCopier {
     const wasPrimary = promotionOf(state(), marker)?.holder === selfId;
     const unguarded = new Set<string>();
     await this.#begin(wasPrimary);
-    // A former primary has had its guard since it started, which spares its sessions if the library cannot tell.
-    const mayHaveOldReaders = !wasPrimary || this.#listing.oldReaders !== undefined;
-    if (mayHaveOldReaders && oldestXmin(this.#record.slots) !== 0) this.#guardProblem ??= await this.#endOldReaders();
+    if (oldestXmin(this.#record.slots) !== 0) await this.#endOldReaders();
     for (const slot of this.#record.slots) {
       const facts = await this.#facts(slot, this.#isOwn(slot, wasPrimary), { marker });
       if (slot.logical !== undefined && this.#guardProblem !== null) unguarded.add(slot.name);
@@ -158,21 +154,12 @@ export class SlotCopier {
     return logical !== undefined && !isNative && isUserSlot(name) && slotNamed(this.#record.slots, name) === undefined;
   }
 
-  /** @returns why the server refused, or null */
-  async #endOldReaders(): Promise<string | null> {
+  async #endOldReaders(): Promise<void> {
     const { access, context } = this.#local;
-    const pids = this.#listing.oldReaders;
-    const which = pids === undefined ? "all sessions" : `the sessions with PID ${pids.join(", ")}`;
-    if (pids?.length !== 0)
-      context.log.warning(`terminating ${which}, which could remove catalog rows of copied slots`);
-    try {
-      await access.endOldReaders(this.#listing);
-      return null;
-    } catch (error) {
-      // With the older library, return the failure. It needs the SQL worker, on which a promotion must not depend.
-      if (pids !== undefined || !(error instanceof ServerError)) throw error;
-      return `could not terminate its sessions: ${describeError(error)}`;
-    }
+    const pids = this.#listing.oldReaders.join(", ");
+    if (pids !== "")
+      context.log.warning(`terminating the sessions with PID ${pids}, which could remove catalog rows of copied slots`);
+    await access.endOldReaders();
   }
 
   async #recordLosses(token: Token, unguarded: ReadonlySet<string>, isChecked: boolean): Promise<void> {

@@ -72,11 +72,11 @@ export class SlotRecorder {
     let previous = state().slots;
     if (previous === undefined) {
       if (all.length === 0) return [];
-      // Start with an empty record. If a member is too old for it, a guard could never advance.
-      const first = await this.#commitChecked(token, noSlots);
-      const outcome = first === null ? await this.#commit(token, noSlots) : null;
-      if (outcome?.ok === false) return originals.map(({ name }) => notCarried(name, outcome.message));
-      previous = first ?? { ...noSlots, version: 1 };
+      // Start with an empty record, so that no guard is created unless it can advance.
+      previous = { ...noSlots, isChecked: true };
+      const outcome = await this.#commit(token, previous);
+      if (!outcome.ok) return originals.map(({ name }) => notCarried(name, outcome.message));
+      previous = { ...previous, version: 1 };
     }
     await local.saveOrigins(new Map(all.map(({ name }) => [name, "original"])));
     const damage = await this.#withdraw(damaged);
@@ -112,11 +112,12 @@ export class SlotRecorder {
     // Advance the guard only after a commit, which also rules out any earlier proposal whose outcome is unknown.
     const isChanged = !sameRecord(record, previous) || horizonOf(later) !== oldestXmin(slots);
     const isDue = isUrgent || outline(record) !== outline(previous) || this.#isWithinBudget();
-    const endsAudit = !record.isChecked && this.#isAuditOver(listing, originals);
-    const checked = endsAudit && isDue ? await this.#commitChecked(token, record, text) : null;
-    const outcome = checked === null && isChanged && isDue ? await this.#commit(token, record, text) : null;
-    if (outcome?.ok === false) throw new Error(outcome.message);
-    if (checked !== null || outcome !== null) await local.guardCatalog(later, oldestXmin(slots));
+    const endsAudit = !record.isChecked && originals.every((slot) => this.#audit.verdict(slot).kind === "sound");
+    if (isDue && (isChanged || endsAudit)) {
+      const outcome = await this.#commit(token, endsAudit ? { ...record, isChecked: true } : record, text);
+      if (!outcome.ok) throw new Error(outcome.message);
+      await local.guardCatalog(later, oldestXmin(slots));
+    }
     const left = samples.filter(({ name }) => slotNamed(slots, name) === undefined);
     return [...damage, ...left.map((sample) => notCarried(sample.name, causeOf(sample)))];
   }
@@ -130,23 +131,8 @@ export class SlotRecorder {
     return outcome;
   }
 
-  /** Returns the new record, or null if it was refused, as it is while a member runs an older release. */
-  async #commitChecked(token: Token, record: SlotRecord, text = ""): Promise<SlotRecord | null> {
-    const checked = { ...record, isChecked: true };
-    return (await this.#commit(token, checked, text)).ok ? { ...checked, version: record.version + 1 } : null;
-  }
-
   #isWithinBudget(): boolean {
     return this.#paidAtMs - this.#local.context.clock.now() <= (burstBytes * 1000) / bytesPerSecond;
-  }
-
-  /**
-   * True if every suspect slot has been found sound. That is never certain with the library of 0.3.0, whose sessions
-   * may be about to remove rows.
-   */
-  #isAuditOver({ oldReaders }: SlotListing, slots: readonly SlotState[]): boolean {
-    const suspects = slots.filter((slot) => this.#audit.isSuspect(slot));
-    return suspects.every((slot) => oldReaders !== undefined && this.#audit.verdict(slot).kind === "sound");
   }
 
   /**
@@ -177,9 +163,6 @@ export class SlotRecorder {
     token: Token,
   ): Promise<{ samples: SlotState[]; replicatedLsn: Lsn | null }> {
     const { access, context } = this.#local;
-    // The first checked record raises the protocol, but this node may not have applied it yet.
-    const isUnderstood = previous.isChecked === true || (context.state().protocol ?? 1) >= 3;
-    const canLog = isUnderstood && listing.oldReaders !== undefined;
     const known = new Map(this.#logged.token === formatToken(token) ? this.#logged.snapshots : []);
     for (const { restartLsn, logical } of previous.slots)
       if (logical?.snapshotAt) known.set(restartLsn, logical.snapshotAt);
@@ -189,7 +172,7 @@ export class SlotRecorder {
     for (const slot of originals) {
       const { restartLsn, logical } = slot;
       const length = logical?.snapshot.length ?? 0;
-      if (logical === undefined || !canLog || length <= smallSnapshotLength || length > maxLoggedLength) {
+      if (logical === undefined || length <= smallSnapshotLength || length > maxLoggedLength) {
         samples.push(slot);
         continue;
       }

@@ -94,7 +94,7 @@ export function whyNotReady({ logical }: RecordedSlot, { listing, audit }: SlotC
     const cause = `its catalog rows have not been checked yet${audit.error === null ? "" : `: ${audit.error}`}`;
     return { cause, fix: "Wait for the check, or let the consumer catch up." };
   }
-  if (!listing.oldReaders?.length) return null;
+  if (listing.oldReaders.length === 0) return null;
   return {
     cause: `a transaction that began before it was copied could remove its catalog rows (PID ${listing.oldReaders.slice(0, 10).join(", ")})`,
     fix: "Wait for the transaction to end, terminate it, or let the consumer catch up.",

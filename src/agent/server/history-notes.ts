@@ -45,7 +45,7 @@ export class HistoryNotes {
     return this.#pending.length > 0;
   }
 
-  /** Call this periodically. A note stays pending while there is no leader, or while a member runs 0.1.0. */
+  /** Call this periodically. A note stays pending while there is no leader. */
   async flush(submit: (command: CommandBody) => Promise<Outcome>): Promise<void> {
     if (this.#isSubmitting) return;
     this.#isSubmitting = true;

@@ -11,7 +11,6 @@ import { newerToken, tokensEqual } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
-import { Problems } from "../runtime/logger.js";
 import type { NodeRecord } from "./node-record.js";
 import type { WritableServerStatus } from "./status.js";
 
@@ -30,7 +29,6 @@ const quietBytes = 1024 * 1024;
 export class ServerMonitor {
   readonly #options: ServerMonitorOptions;
   readonly #record: NodeRecord;
-  readonly #problems: Problems;
   readonly #status: ServerMonitorOptions["serverStatus"];
   observedAtMs: number;
   /** True if the server was observed during the current poll interval. */
@@ -54,7 +52,6 @@ export class ServerMonitor {
   constructor(options: ServerMonitorOptions) {
     this.#options = options;
     this.#record = options.record;
-    this.#problems = new Problems(options.log, options.clock.now);
     this.#status = options.serverStatus;
     this.#replayed = { lsn: null, sinceMs: options.clock.now() };
     this.observedAtMs = options.clock.now();
@@ -180,7 +177,6 @@ export class ServerMonitor {
     if (seen.reachable || seen.replayDone) this.#status.lastMarker = seen.markerToken;
     this.#isSeen = true;
     this.#isStale = false;
-    if (seen.refusing) this.#problems.warn(`the agent cannot log in to the local server: ${seen.why}`);
     this.#noteTimes(seen);
     if (seen.reachable) await this.#record.forgetRejoin(seen.markerToken);
     this.#noteReceiver(seen);

@@ -257,7 +257,7 @@ export class ReadinessMonitor {
     if (!this.#local.hasRun) return;
     const probed = this.#tasks().flatMap((task) => task.findings);
     const all = [...probed, ...this.#options.observed(this.#hasPriorityTag)].sort(bySeverity);
-    // The evidence explains a decision to people, and members before 0.8.0 decide on it.
+    // The evidence explains a decision to people.
     const selected = [...new Set([...evidenceIn(all), ...all])].slice(0, maxGossipFindings);
     const findings = all
       .filter((finding) => selected.includes(finding))

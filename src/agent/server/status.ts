@@ -10,7 +10,7 @@ export interface WritableServerStatus {
   observation: ServerObservation | null;
   /**
    * The server's marker as last read, or undefined before the first read. It outlasts `observation`, because the
-   * agent's login can fail while the server serves other clients.
+   * agent's requests can fail while the server serves other clients.
    */
   lastMarker: Token | null | undefined;
   /** True once the postmaster has exited. Only the next agent will see a running server. */

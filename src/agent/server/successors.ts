@@ -102,10 +102,10 @@ export class SuccessorKeeper {
    * the server keeps its last list meanwhile.
    */
   #input(): SuccessorInput | null {
-    const { config, selfId, driver, gossipTable, gossip, slots, readBarrier, serverStatus, clock } = this.#options;
+    const { selfId, driver, gossipTable, gossip, slots, readBarrier, serverStatus, clock } = this.#options;
     const state = this.#options.state();
     const flushLsn = serverStatus.observation?.inRecovery === false ? serverStatus.observation.flushLsn : null;
-    if (!config().takesSuccessors || flushLsn === null || currentHolder(state) !== selfId) return null;
+    if (flushLsn === null || currentHolder(state) !== selfId) return null;
     if (gossipTable.isNew || !readBarrier.caughtUp) return null;
     return {
       state,

@@ -19,16 +19,15 @@ const proofSliceMs = 200;
 const proofPollMs = 2;
 
 export class SyncStandbys {
-  readonly #server: Pick<LocalServer, "setSyncList" | "writeRecord" | "switchWal" | "isFlushedBy">;
+  readonly #server: Pick<LocalServer, "setSyncList" | "writeRecord" | "isFlushedBy">;
   readonly #clock: Clock;
   #list: SyncList | null = null;
   /** A WAL record written under `#list`, and whether the list's members have it. */
   #proof: { readonly lsn: Lsn; readonly done: boolean } | null = null;
-  #hasSwitched = false;
   /** The previous observation, if it showed a different list. */
   #mismatch: ServerObservation | null = null;
 
-  constructor(server: Pick<LocalServer, "setSyncList" | "writeRecord" | "switchWal" | "isFlushedBy">, clock: Clock) {
+  constructor(server: Pick<LocalServer, "setSyncList" | "writeRecord" | "isFlushedBy">, clock: Clock) {
     this.#clock = clock;
     this.#server = server;
   }
@@ -81,25 +80,10 @@ export class SyncStandbys {
     this.#proof ??= { lsn, done: false };
     const untilMs = this.#clock.now() + proofSliceMs;
     while (!(await this.#server.isFlushedBy(list, lsn))) {
-      if (signal.aborted) return false;
-      if (this.#clock.now() > untilMs) {
-        await this.#switchOnce();
-        return false;
-      }
+      if (signal.aborted || this.#clock.now() > untilMs) return false;
       await sleep(this.#clock, proofPollMs);
     }
     this.#proof = { lsn, done: true };
     return true;
-  }
-
-  /**
-   * Switches to a new WAL segment, at most once. A standby before 0.5.0 that received the start of a long record from
-   * the old primary requests the segment in which that record would have ended. Without the switch, this server might
-   * not reach that segment until writes are enabled.
-   */
-  async #switchOnce(): Promise<void> {
-    if (this.#hasSwitched) return;
-    await this.#server.switchWal();
-    this.#hasSwitched = true;
   }
 }

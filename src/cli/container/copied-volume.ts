@@ -6,17 +6,15 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { credentialFiles } from "../../agent/adapters/provisioning/files.js";
 import { installJoinSecret } from "../../agent/adapters/provisioning/join-secret.js";
 import { splitAddress } from "../../control/diagnosis/view.js";
-import { isLocalAddress } from "../../postgres/checks/startup.js";
 import { parseSettings } from "../../postgres/formats/config-file.js";
 import { readSavedNode } from "../../postgres/prepare/saved-node.js";
 import { removeTreeSync } from "../../storage/deletion.js";
 import { markDurably, readFileIfThere, removeFileDurably } from "../../storage/durable-file.js";
 import { detachingFile } from "../../storage/location.js";
-import { addressesOf } from "../../transport/lookup.js";
 import { CliError } from "../errors.js";
 import { findNodeBindir } from "../node/bindir.js";
 import { deleteState } from "../node/delete-state.js";
-import { normalizePeers, parsePeers } from "../node/peers.js";
+import { parsePeers } from "../node/peers.js";
 import type { Terminal } from "../output/terminal.js";
 import { waitWhileCopy } from "../service/copy-wait.js";
 import { createClusterFromCopy } from "../setup/cluster-from-copy.js";
@@ -71,22 +69,6 @@ export async function settleWitnessVolume(container: Container, terminal: Termin
   removeTreeSync(container.plan.pgdata, "replicated");
   forgetCredentials();
   removeFileDurably(witnessVariablesFile);
-}
-
-/** The hidden command `container-origin`. With the operator's own credentials, only pg_replica.conf moves a node. @throws CliError */
-export async function runContainerOrigin(pgdata: string): Promise<void> {
-  const origin = readOrigin(pgdata);
-  const listed = parsePeers(normalizePeers(process.env.PG_REPLICA_PEERS ?? "", 7400)).map(({ host }) => host);
-  if (origin === null || [origin.host, ...origin.otherHosts].some((host) => listed.includes(host))) return;
-  // Accept a volume whose address is still local. The variable applies only when a node is created, so it may be
-  // outdated.
-  const addresses = await addressesOf(origin.host);
-  if (addresses === null || (await Promise.all(addresses.map(isLocalAddress))).includes(true)) return;
-  throw new CliError(
-    "copied",
-    `this volume belongs to node "${origin.nodeId}" at ${origin.host}, but PG_REPLICA_PEERS lists no member of its cluster`,
-    'If it is a copy, run "pg_replica confirm-copy --force --address HOST" on it. Otherwise, make the variable and pg_replica.conf agree.',
-  );
 }
 
 /**

@@ -124,10 +124,6 @@ function addSetup(program: Command, terminal: Terminal): void {
     .description("make a container's volume a witness (started by the image's entry point)")
     .action(async () => (await import("../container/witness.js")).runContainerWitness(terminal));
   program
-    .command("container-origin <pgdata>", { hidden: true })
-    .description("refuse the copy of a volume with the operator's own credentials (started by the image's entry point)")
-    .action(async (pgdata: string) => (await import("../container/copied-volume.js")).runContainerOrigin(pgdata));
-  program
     .command("container-restored <pgdata>", { hidden: true })
     .description("finish a container's restore once its server runs (started by the image's entry point)")
     .action(async (pgdata: string) => (await import("../container/restore.js")).runContainerRestored(pgdata, terminal));

@@ -1,7 +1,7 @@
 /** `witness`: a voter without data and without PostgreSQL, for two data nodes. */
 
 import { resolve } from "node:path";
-import { type AgentConfig, assumedSettings } from "../../control/config/agent-config.js";
+import { type AgentConfig, witnessSettings } from "../../control/config/agent-config.js";
 import { noHooks } from "../../control/config/hooks.js";
 import { defaultLagBytes } from "../../control/failover/lag.js";
 import { CliError } from "../errors.js";
@@ -58,7 +58,7 @@ export function witnessConfig(flags: WitnessFlags): AgentConfig {
     );
   }
   return {
-    ...assumedSettings,
+    ...witnessSettings,
     kind: "witness",
     nodeId: flags.nodeId,
     peers,

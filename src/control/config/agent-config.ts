@@ -28,9 +28,7 @@ export interface AgentConfig extends HookCommands {
   /** The role that other nodes use on this server. If empty, they use the user of `advertiseDsn`. */
   readonly replicationUser: string;
   readonly connectionWaitMs: Millis;
-  /** True if the library understands the `successors` message. */
-  readonly takesSuccessors: boolean;
-  /** Absent on a witness, and with the 0.1.0 library, which cannot allow a repair. */
+  /** Absent on a witness. */
   readonly prePromoteTimeoutMs?: Millis;
   readonly drainTimeoutMs: Millis;
   readonly unresponsiveTimeoutMs: Millis;
@@ -43,7 +41,7 @@ export interface AgentConfig extends HookCommands {
   readonly tlsCaFile: string;
   /** If empty, HTTP is read-only for clients without certificates. */
   readonly httpTokenFile: string;
-  /** Absent on a witness, and with the 0.1.0 library, which does not check for a superuser. */
+  /** Absent on a witness. */
   readonly httpConfigTokenFile?: string;
   /** If empty, HTTP does not use TLS. */
   readonly httpTlsCertFile: string;
@@ -72,29 +70,22 @@ export interface AgentConfig extends HookCommands {
     readonly postmasterPid: number;
     readonly dataChecksums: boolean;
     readonly configFile: string;
-    /** The socket names of the background workers; absent if the server has none. */
+    /** The socket names of the background workers; absent without a server. */
     readonly workers?: { readonly control: string; readonly sql: string };
   };
   /** Lets the marker session bypass the fence. It must never be logged. */
   readonly markerKey: string;
 }
 
-/** What applies on a witness, and while a server that has not restarted since an upgrade runs a library without the setting. */
-export const assumedSettings = {
+/** What applies on a witness, which has no options for these settings. */
+export const witnessSettings = {
   replicationUser: "",
   connectionWaitMs: 0,
-  // Sent from 0.3.0 on
   drainTimeoutMs: -1,
   unresponsiveTimeoutMs: 15_000,
-  // Sent from 0.4.0 on
-  takesSuccessors: false,
   crashRecoveryTimeoutMs: 30_000,
-  // Sent from 0.5.0 on
-  hasDefaultLagSize: false,
-  // Sent from 0.6.0 on
   /** With the default lease, a pause or network outage of 5 s causes no failover, even counting the time to reconnect. */
   failoverDelayMs: 4000,
   leaseWaitMs: 0,
-  /** Without the setting, nobody could turn the restart off. */
   restartAfterUpdate: "off",
 } as const satisfies Partial<AgentConfig>;

@@ -1,11 +1,6 @@
-/**
- * How the agent reaches its own server. Normally it uses shared memory and two background workers (`worker-access.ts`). If the
- * server has no workers, because it still runs the 0.1.0 library or max_worker_processes is too low, the agent logs in
- * (`login-access.ts`).
- */
+/** How the agent reaches its own server: through shared memory and two background workers (`worker-access.ts`). */
 import type { Lapses } from "../../control/values/lapses.js";
 import type { Lsn } from "../../control/values/lsn.js";
-import type { Deadline } from "../deadline.js";
 import type { StandbyLimits } from "../formats/control-file.js";
 
 export type Row = Record<string, unknown>;
@@ -50,7 +45,7 @@ export interface ServerStatus {
   readonly lastCommitAtUs?: number;
   readonly writeLsn?: Lsn;
   readonly flushLsn?: Lsn;
-  /** Only the supervisor reports this, from 0.5.0 on. */
+  /** Only the supervisor reports this. */
   readonly commitLsn?: Lsn;
   /** The age of the oldest commit that waits for standbys in quorum mode. Only the supervisor reports it. */
   readonly oldestCommitWaitMs?: number;
@@ -98,13 +93,12 @@ export interface ConfigParser extends Pick<ServerAccess, "fileSettings" | "loade
 /** All methods throw `ServerError`. */
 export interface ServerAccess {
   readonly sql: Session;
-  /** Absent without workers. */
-  readonly parser?: ConfigParser;
-  /** Sends the control worker a command that has no equivalent in SQL. Absent if there are no workers. */
-  readonly askWorker?: <T>(...words: string[]) => Promise<T>;
+  readonly parser: ConfigParser;
+  /** Sends the control worker a command that has no equivalent in SQL. */
+  readonly askWorker: <T>(...words: string[]) => Promise<T>;
   status(): Promise<ServerStatus>;
-  /** The last pg_replica.reload_generation that the startup process has read; null if the server cannot tell. */
-  startupGeneration(): Promise<number | null>;
+  /** The last pg_replica.reload_generation that the startup process has read. */
+  startupGeneration(): Promise<number>;
   /** Returns the last reload generation that the checkpointer and all walsenders have read. */
   syncListGeneration(): Promise<number>;
   /** Durable on return, and in force after the next reload. */
@@ -119,7 +113,7 @@ export interface ServerAccess {
    */
   reload(receivedLsn?: Lsn | null): Promise<boolean>;
   /** Ensures that no request that timed out earlier can take effect after a later one. */
-  cancelAbandoned(deadline: Deadline): Promise<void>;
+  cancelAbandoned(): Promise<void>;
   /** Requests promotion and waits briefly. @returns the new timeline, or null if the server is still in recovery */
   promote(): Promise<number | null>;
   resumeReplay(): Promise<void>;
@@ -129,16 +123,12 @@ export interface ServerAccess {
   flushRecord(leastDeadlineMs?: number): Promise<Lsn>;
   /** True if PostgreSQL skips checkpoints because nothing has happened since the last one. */
   isIdle(): Promise<boolean>;
-  switchWal(): Promise<void>;
   /**
    * @param onProgress called about once a second while the checkpoint advances; `buffersLeft` is 0 if unknown
    * @param signal ends the polling of the server. PostgreSQL cannot abandon the checkpoint itself.
    */
   checkpoint(onProgress?: (buffersLeft: number) => void, signal?: AbortSignal): Promise<void>;
-  /** Absent without the workers. A drain then has to find a moment at which no transaction is running. */
-  holdTransactions?(ms: number): Promise<void>;
-  /** Closes the agent's client connections, so that a shutdown does not wait for them. They reopen on demand. */
-  disconnect(): Promise<void>;
+  holdTransactions(ms: number): Promise<void>;
   close(): void;
 }
 

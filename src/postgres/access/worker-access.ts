@@ -29,11 +29,6 @@ type LastCheckpoint = { readonly redoLsn: Lsn; readonly isIdle: boolean } | null
 
 const checkpointPollMs = 20;
 
-/** Node.js can connect to abstract sockets reliably from 20.8 on. */
-export function canUseWorkers(): boolean {
-  return !/^20\.[0-7]\./.test(process.versions.node);
-}
-
 export function createWorkerAccess(workers: Workers, options: AccessOptions): ServerAccess {
   const { queryMs, probeMs, checkpointMs } = options.deadlines;
   const channel = new WorkerChannel("control worker", workers.control, workers.postmasterPid);
@@ -74,7 +69,6 @@ export function createWorkerAccess(workers: Workers, options: AccessOptions): Se
     terminateReaders: () => ask("terminate-readers"),
     flushRecord: (leastDeadlineMs = 0) => channel.request(["flush-record"], Math.max(probeMs, leastDeadlineMs)),
     isIdle: async () => (await lastCheckpoint())?.isIdle ?? false,
-    switchWal: () => ask("switch-wal"),
     // Polls, because the worker must stay free for health probes.
     checkpoint: async (onProgress, signal) => {
       let deadline = new Deadline(checkpointMs);
@@ -102,8 +96,6 @@ export function createWorkerAccess(workers: Workers, options: AccessOptions): Se
       }
     },
     holdTransactions: (ms) => ask("hold-transactions", String(ms)),
-    // Workers are not client connections.
-    disconnect: () => Promise.resolve(),
     close: () => {
       channel.close();
       sql.close();

@@ -124,7 +124,7 @@ export class LocalChecks {
 /** Reads each file once. Its lines are not kept during the other checks, or they would reach the heap's old generation. */
 async function readConfiguration(installation: Installation): Promise<{ settings: StartSettings; repairs: Finding[] }> {
   const tree = await readConfigTree([installation.configFile, join(installation.pgdata, "postgresql.auto.conf")]);
-  const repairs = await checkPastRepairs(tree).catch((error: unknown) => [skipped("repair", error)]);
+  const repairs = checkPastRepairs(tree);
   return { settings: await readStartSettings(installation, tree.texts), repairs };
 }
 

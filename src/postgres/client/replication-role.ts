@@ -38,7 +38,7 @@ export function replicationRoleSql({ name, password, major }: ReplicationRole): 
     `ALTER ROLE ${role} LOGIN REPLICATION`,
     // Needed to read pg_replica.token and list WAL files.
     `GRANT pg_monitor TO ${role}`,
-    // Nodes before 0.5.0 need this to complete the first segment of a timeline, which they may have to fetch.
+    // Needed by a rewind, to complete a segment that it has to fetch.
     `GRANT EXECUTE ON FUNCTION pg_catalog.pg_switch_wal() TO ${role}`,
     ...rewindFunctions.map((signature) => `GRANT EXECUTE ON FUNCTION pg_catalog.${signature} TO ${role}`),
     // Needed after a promotion, so that pg_rewind does not read the old timeline from pg_control.

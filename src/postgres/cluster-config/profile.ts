@@ -37,7 +37,7 @@ export async function readProfile(
   );
   const hba = rules.map((rule) => ({
     ...rule,
-    // Agents before 0.8.0 drop all quotes, and a difference from their rules could block the switchover of an upgrade.
+    // Every member must send the names without their quotes, or the rules would differ and block a switchover.
     databases: rule.databases.map(nameOf),
     users: rule.users.map(nameOf),
     address: nameOf(rule.address),
@@ -55,7 +55,6 @@ export async function readProfile(
 
 /** pg_settings alone would not do, because the agent's session overrides several parameters. */
 async function readParameters({ parser, inspect }: ConfiguredServer) {
-  if (parser === undefined) return { parameters: null, pending: [] };
   const loaded = await parser.loadedSettings();
   const rows = await inspect<{ name: string; value: string; pending: boolean }>(defaultsSql, [
     loaded.map(({ name }) => name),

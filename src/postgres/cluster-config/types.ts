@@ -13,7 +13,7 @@ export interface Objection {
 }
 
 export interface Validation {
-  /** False if the server has no workers, so that PostgreSQL could not be asked. */
+  /** False from an agent of 0.9.0 without background workers, which could not ask PostgreSQL. */
   readonly isComplete: boolean;
   readonly objection: Objection | null;
   readonly warnings: readonly string[];

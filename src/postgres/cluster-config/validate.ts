@@ -29,7 +29,7 @@ import type { Membership, Objection, RuleReview, Validation } from "./types.js";
 export interface ConfiguredServer {
   readonly installation: Installation & { readonly versionNum: number };
   readonly inspect: Inspect;
-  readonly parser: ConfigParser | undefined;
+  readonly parser: ConfigParser;
 }
 
 type Values = StartSettings["values"];
@@ -48,9 +48,8 @@ export async function validate(
   reviews: readonly RuleReview[] = [],
 ): Promise<Validation> {
   const { installation, parser } = server;
-  const isComplete = parser !== undefined;
   const files = await planFiles(installation, config).catch(unableBecause);
-  if (isUnable(files)) return { isComplete, objection: { cause: files.why }, warnings: [] };
+  if (isUnable(files)) return { isComplete: true, objection: { cause: files.why }, warnings: [] };
   const replaced = new Map(changesOf(files).map(({ path, after }) => [path, Buffer.from(after, "latin1").toString()]));
   const proposal = {
     files,
@@ -59,9 +58,9 @@ export async function validate(
   };
   const objection =
     (await checkWritable(files)) ??
-    (parser && (await checkParameters(parser, config.parameters, files))) ??
+    (await checkParameters(parser, config.parameters, files)) ??
     (membership && (await checkStart(server, proposal, membership))) ??
-    (parser && (await checkAccess(server, parser, proposal, membership))) ??
+    (await checkAccess(server, parser, proposal, membership)) ??
     null;
   const warnings = [
     ...overriddenNames(config.parameters, proposal.after).map(
@@ -70,7 +69,7 @@ export async function validate(
     ...[files.pg_hba, files.pg_ident].flatMap(remainingCopies),
     ...(objection === null && membership !== null ? await reviewRules(server, files.pg_hba, reviews) : []),
   ];
-  return { isComplete, objection, warnings: membership === null ? [] : warnings };
+  return { isComplete: true, objection, warnings: membership === null ? [] : warnings };
 }
 
 async function reviewRules(
@@ -78,7 +77,7 @@ async function reviewRules(
   file: FileChange,
   reviews: readonly RuleReview[],
 ): Promise<string[]> {
-  if (parser === undefined || reviews.length === 0 || file.before === file.after) return [];
+  if (reviews.length === 0 || file.before === file.after) return [];
   const before = await currentHba(inspect);
   const { rules } = await proposedHba(parser, file);
   return (await Promise.all(reviews.map((review) => review(before, rules)))).flat();

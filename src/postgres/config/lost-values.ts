@@ -4,8 +4,8 @@
  * operator removed on purpose must stay removed.
  */
 import { existsSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
-import type { FileSetting, ServerAccess } from "../access/types.js";
+import { dirname } from "node:path";
+import type { FileSetting } from "../access/types.js";
 import { isAutoConf } from "../formats/config-file.js";
 import type { ConfigLine, ConfigTree } from "./tree.js";
 
@@ -23,15 +23,8 @@ export interface Damage {
 export const locationSettings: readonly string[] = ["data_directory", "hba_file", "ident_file"];
 const includeNames = ["include", "include_dir", "include_if_exists"];
 
-export async function lostValues(
-  server: Pick<ServerAccess, "loadedSettings" | "sql">,
-  configFile: string,
-  damage: Damage,
-): Promise<FileSetting[]> {
-  const loaded = await server.loadedSettings();
-  const lost = loaded.filter((setting) => setting.file !== "" && isLost(setting, damage));
-  if (loaded.some(({ name }) => locationSettings.includes(name))) return lost;
-  return [...lost, ...(await lostLocations(server, configFile, damage))];
+export function lostValues(loaded: readonly FileSetting[], damage: Damage): FileSetting[] {
+  return loaded.filter((setting) => setting.file !== "" && isLost(setting, damage));
 }
 
 function isLost({ name: spelled, file, line: number }: FileSetting, damage: Damage): boolean {
@@ -47,29 +40,6 @@ function isLost({ name: spelled, file, line: number }: FileSetting, damage: Dama
     return file === line.file && number === line.number && mentions(line, name);
   }
   return mentions(line, name) || (isSyntaxError && file === line.file && number === line.number && !isAutoConf(file));
-}
-
-/** For a login or an older library. The origin of these values is unknown, so any that would change is kept. */
-async function lostLocations(
-  server: Pick<ServerAccess, "sql">,
-  configFile: string,
-  damage: Damage,
-): Promise<FileSetting[]> {
-  const names = locationSettings.filter((name) => cutsOffFiles(damage) || mentions(damage.line, name));
-  if (names.length === 0) return [];
-  const rows = await server.sql.query<{ name: string; value: string }>(
-    "SELECT name, pg_catalog.current_setting(name) AS value FROM pg_catalog.unnest($1::text[]) name",
-    [names],
-  );
-  const directory = dirname(configFile);
-  const afterwards = (name: string) => {
-    const given = damage.remaining.lines.findLast(({ directive }) => directive?.name === name)?.directive?.value;
-    const standard = name === "data_directory" ? directory : join(directory, `pg_${name.replace("_file", "")}.conf`);
-    return resolve(directory, given ?? standard);
-  };
-  return rows
-    .filter(({ name, value }) => resolve(value) !== afterwards(name))
-    .map((row) => ({ ...row, file: "", line: 0, error: "" }));
 }
 
 function cutsOffFiles({ line, unreadable }: Damage): boolean {

@@ -26,7 +26,7 @@ export interface DisabledLine {
   readonly backup: string;
 }
 
-type Server = Pick<ServerAccess, "fileSettings" | "loadedSettings" | "status" | "sql">;
+type Server = Pick<ServerAccess, "fileSettings" | "loadedSettings" | "status">;
 
 export const disabledPrefix = "# disabled by pg_replica: ";
 export const keptSuffix = "\t# kept by pg_replica";
@@ -103,7 +103,7 @@ class Editor {
       unreadable,
       remaining,
     };
-    const lost = await lostValues(this.#server, this.#configFile, damage);
+    const lost = lostValues(await this.#server.loadedSettings(), damage);
     const isInDirectory = line.directive?.name === "include_dir" && unreadable !== null && !/ directory "/.test(error);
     if (isInDirectory && isWritable(dirname(unreadable))) {
       return { file: unreadable, line: 0, error, backup: this.#moveAside(unreadable, lost) };

@@ -110,7 +110,6 @@ export class Observer {
       reachable: true,
       why: null,
       rejecting: false,
-      refusing: false,
       inRecovery,
       timeline: status.timeline,
       replayLsn: status.replayLsn ?? null,
@@ -184,8 +183,6 @@ export function unreachable(why: string, sqlState: string | null = null): Server
     reachable: false,
     why,
     rejecting: sqlState === rejectingState,
-    // 57P means a shutdown or crash, which affects every client.
-    refusing: sqlState !== null && !sqlState.startsWith("57P"),
     inRecovery: null,
     timeline: null,
     replayLsn: null,

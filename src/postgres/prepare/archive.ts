@@ -1,6 +1,6 @@
 /**
  * Archives the WAL that a former primary left in its queue. The new primary does the same (retention/archive-backlog.ts), but it
- * may lack some of the files, or run version 0.1.0.
+ * may lack some of the files.
  */
 import { existsSync } from "node:fs";
 import { basename, join, relative } from "node:path";

@@ -1,14 +1,10 @@
 /** The database that holds the marker, which an administrator may replace (extension/fence/marker_parking.c). */
 import type { ServerAccess } from "../access/types.js";
 import { databaseOf } from "../client/conninfo.js";
-import { hasSqlState } from "../errors.js";
 import type { MarkerReader } from "./marker-reader.js";
 
 /** "missing" and "new" both mean that the marker is parked. */
 export type DatabaseState = "intact" | "missing" | "new";
-
-/** The error of a library before 0.4.0 for a command that it does not know. */
-const internalError = "XX000";
 
 export class MarkerDatabase {
   readonly #access: Pick<ServerAccess, "askWorker" | "sql">;
@@ -41,14 +37,12 @@ export class MarkerDatabase {
     return this.#reader.isParked ? "new" : "intact";
   }
 
-  /** Tells the server whether the database may be replaced, if that has changed. Without workers, it never may. */
+  /** Tells the server whether the database may be replaced, if that has changed. */
   async allowReplacement(mayPark: boolean): Promise<void> {
     const words = [this.name, String(mayPark)];
     this.#mayPark = mayPark;
     if (words.join() === this.#told) return;
-    await this.#access.askWorker?.("use-database", ...words).catch((error: unknown) => {
-      if (!hasSqlState(error, internalError)) throw error;
-    });
+    await this.#access.askWorker("use-database", ...words);
     this.#told = words.join();
   }
 }

@@ -3,7 +3,7 @@
  * polls, and needs three facts:
  *
  * A. The startup process has read the configuration without an upstream, so it cannot request a receiver for the old
- * one. It reports this itself (`pg_replica.startup_generation()`).
+ * one. It reports this itself, in shared memory.
  *
  * B. There is no receiver.
  *
@@ -21,8 +21,8 @@
 export const archiveWaitEvent = "RestoreCommand";
 
 export interface PledgeObservation {
-  /** The generation that the startup process has acknowledged, or null if this server cannot report it. */
-  readonly startupGeneration: number | null;
+  /** The generation that the startup process has acknowledged. */
+  readonly startupGeneration: number;
   readonly configurationCleared: boolean;
   readonly receiverPid: number | null;
   readonly startupWaitEvent: string | null;
@@ -35,55 +35,30 @@ export type PledgeStage =
   /** A and B were seen in an earlier poll. */
   | { readonly kind: "ended" }
   /** The startup process was parked before the end of the received WAL, and has been woken by a second reload. */
-  | { readonly kind: "woken"; readonly generation: number; readonly sinceMs: number }
+  | { readonly kind: "woken"; readonly generation: number }
   | { readonly kind: "proven" };
 
 export interface PledgeRules {
   readonly generation: number;
-  /** How long one sleep of the startup process can last (wal_retrieve_retry_interval). */
-  readonly retrySleepMs: number;
   readonly parkedWaitEvent: string;
 }
 
 export type PledgeStep = { readonly stage: PledgeStage; readonly wake: boolean };
 
 /** Advances the proof by one poll. If `wake` is set, the caller must reload with the next generation. */
-export function nextPledgeStage(
-  stage: PledgeStage,
-  observed: PledgeObservation,
-  rules: PledgeRules,
-  nowMs: number,
-): PledgeStep {
+export function nextPledgeStage(stage: PledgeStage, observed: PledgeObservation, rules: PledgeRules): PledgeStep {
   const stay = { stage, wake: false };
   const ended =
-    observed.configurationCleared && observed.receiverPid === null && acknowledged(observed, rules.generation);
+    observed.configurationCleared && observed.receiverPid === null && observed.startupGeneration >= rules.generation;
   if (stage.kind === "proven") return stay;
   if (!ended) return { stage: { kind: "ending" }, wake: false };
   if (stage.kind === "ending") return { stage: { kind: "ended" }, wake: false };
   if (observed.startupWaitEvent !== rules.parkedWaitEvent) return stay;
   if (observed.replayedAllReceived) return { stage: { kind: "proven" }, wake: false };
   if (stage.kind === "ended") {
-    return { stage: { kind: "woken", generation: rules.generation + 1, sinceMs: nowMs }, wake: true };
+    return { stage: { kind: "woken", generation: rules.generation + 1 }, wake: true };
   }
-  return wokenAgain(stage, observed, rules, nowMs) ? { stage: { kind: "proven" }, wake: false } : stay;
-}
-
-function acknowledged(observed: PledgeObservation, generation: number): boolean {
-  return observed.startupGeneration === null || observed.startupGeneration >= generation;
-}
-
-/**
- * True if the startup process has woken since the second reload. Without acknowledgements, this is assumed after twice
- * the retry interval: no sleep lasts longer than one interval, and the rest is a margin for slow machines.
- */
-function wokenAgain(
-  stage: Extract<PledgeStage, { kind: "woken" }>,
-  observed: PledgeObservation,
-  rules: PledgeRules,
-  nowMs: number,
-): boolean {
-  if (observed.startupGeneration !== null) return observed.startupGeneration >= stage.generation;
-  return nowMs - stage.sinceMs > 2 * rules.retrySleepMs;
+  return observed.startupGeneration >= stage.generation ? { stage: { kind: "proven" }, wake: false } : stay;
 }
 
 /** What is still missing, for the error at the deadline. */
@@ -92,7 +67,7 @@ export function describeMissing(stage: PledgeStage, observed: PledgeObservation 
   const missing: string[] = [];
   if (!observed.configurationCleared)
     missing.push("primary_conninfo or restore_command is still set (on the command line?)");
-  if (!acknowledged(observed, rules.generation)) {
+  if (observed.startupGeneration < rules.generation) {
     const why = observed.startupWaitEvent === archiveWaitEvent ? ": it is waiting for restore_command" : "";
     missing.push(`the startup process has not read the configuration (generation ${rules.generation})${why}`);
   }

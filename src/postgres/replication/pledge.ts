@@ -56,25 +56,23 @@ export async function pledge(
     await waitForReplay(access, options.waitLsn, options.waitMs);
   }
   const deadline = new Deadline(options.deadlineMs);
-  await access.cancelAbandoned(deadline);
+  await access.cancelAbandoned();
   const start = await standbyStatus(access);
-  const { applyDelayMs, configFile, reloadGeneration, retryIntervalMs } = start.settings;
+  const { applyDelayMs, configFile, reloadGeneration } = start.settings;
   const liftsDelay = applyDelayMs > 0 && options.keepsDelay !== true;
   const files = await configurator.fileSettings();
   const generation = configurator.nextGeneration(reloadGeneration);
-  const canAcknowledge = (await access.startupGeneration()) !== null;
-  if (!canAcknowledge) log("info", "detaching without the startup process's acknowledgement: the extension is missing");
   await access.configure({
     primary_conninfo: "",
     ...leaveArchive(files, configFile, log),
     ...(liftsDelay ? { recovery_min_apply_delay: "0" } : {}),
-    ...(canAcknowledge ? generationSetting(generation) : {}),
+    ...generationSetting(generation),
   });
   await options.recorded;
   await configurator.reload();
   const stream = new StreamEnd(context, handedWal, deadline, start);
   if (applyDelayMs > 0 && !liftsDelay) await stream.stopReceiver();
-  else await stream.prove({ generation, retrySleepMs: retryIntervalMs, parkedWaitEvent });
+  else await stream.prove({ generation, parkedWaitEvent });
   await handedWal.forget();
   if (liftsDelay) {
     await configurator.apply({ recovery_min_apply_delay: valueInAutoConf(files, "recovery_min_apply_delay") });
@@ -117,14 +115,15 @@ class StreamEnd {
   }
 
   async prove(rules: PledgeRules): Promise<void> {
+    const { configurator } = this.#context;
     let stage: PledgeStage = { kind: "ending" };
     let observed: PledgeObservation | null = null;
     while (stage.kind !== "proven") {
       if (this.#deadline.passed) throw this.#timedOut(describeMissing(stage, observed, rules));
       observed = await this.#poll();
-      const step: { stage: PledgeStage; wake: boolean } = nextPledgeStage(stage, observed, rules, performance.now());
+      const step: { stage: PledgeStage; wake: boolean } = nextPledgeStage(stage, observed, rules);
       stage = step.stage;
-      if (step.wake) await this.#wakeStartup(observed);
+      if (step.wake) await configurator.apply(generationSetting(configurator.nextGeneration()));
       if (stage.kind !== "proven" && stage.kind !== "ended") await sleep(pollMs);
     }
   }
@@ -167,11 +166,5 @@ class StreamEnd {
     this.#readerGrace = new Deadline(readerGraceMs);
     const count = await this.#context.access.terminateReaders();
     if (count > 0) this.#context.log("warning", `terminated ${count} sessions whose transactions could block replay`);
-  }
-
-  async #wakeStartup({ startupGeneration }: PledgeObservation): Promise<void> {
-    const { configurator } = this.#context;
-    if (startupGeneration === null) await configurator.reload();
-    else await configurator.apply(generationSetting(configurator.nextGeneration()));
   }
 }

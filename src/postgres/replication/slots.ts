@@ -255,42 +255,8 @@ class Keeper {
     const { slot_name: name, restart_lsn: lsn } = slot;
     const catalogXmin = slot.serves_decoding && !hasNoClaim ? slot.catalog_xmin : 0;
     if (!slot.keeps_rows && catalogXmin === slot.catalog_xmin) return;
-    if (this.#askWorker !== undefined) {
-      const physical = ["0", "", "0/0", "false", "0/0", ""];
-      await this.#unlessInUse(
-        this.#askWorker("write-slot", name, lsn ?? "0/0", String(catalogXmin), ...physical),
-        name,
-      );
-    } else if (hasNoClaim || (slot.is_recent && catalogXmin === 0)) {
-      await this.#replace(name, hasNoClaim);
-    }
-  }
-
-  /**
-   * Replaces a slot with a new one that begins at the last checkpoint. SQL cannot clear a horizon, and a copy would
-   * inherit it.
-   */
-  async #replace(name: string, mayLoseWal: boolean): Promise<void> {
-    const fresh = `${slotPrefix}fresh`;
-    const made = "SELECT lsn::text FROM pg_create_physical_replication_slot($1, true, true)";
-    const begin = await this.#statements.query<{ lsn: string }>(made, [fresh]).catch((error: unknown) => {
-      if (isFull(error)) return [];
-      throw error;
-    });
-    if (begin[0] === undefined)
-      return this.#log(
-        "debug",
-        `replication slot "${name}" is holding back VACUUM, and there is no free slot to replace it`,
-      );
-    const drop = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
-      WHERE slot_name = $1 AND NOT active AND restart_lsn >= $2`;
-    try {
-      const dropped = await this.#statements.query(drop, [name, mayLoseWal ? "0/0" : begin[0].lsn]);
-      if (dropped.length === 0) return;
-      await this.#statements.query("SELECT pg_copy_physical_replication_slot($1, $2, false)", [fresh, name]);
-    } finally {
-      await this.#statements.query("SELECT pg_drop_replication_slot($1)", [fresh]);
-    }
+    const physical = ["0", "", "0/0", "false", "0/0", ""];
+    await this.#unlessInUse(this.#askWorker("write-slot", name, lsn ?? "0/0", String(catalogXmin), ...physical), name);
   }
 
   /**

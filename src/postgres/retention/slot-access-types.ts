@@ -29,11 +29,8 @@ export interface SlotListing extends WalPosition {
   readonly removedLsn: Lsn | null;
   /** On a primary, the end of the WAL that its successor is expected to have. */
   readonly replicatedLsn: Lsn | null;
-  /**
-   * On a standby, the PIDs of transactions that do not know of the catalog guard. Absent without workers and with the library of
-   * 0.3.0, which cannot write a snapshot to the WAL either.
-   */
-  readonly oldReaders?: readonly number[];
+  /** On a standby, the PIDs of transactions that do not know of the catalog guard. */
+  readonly oldReaders: readonly number[];
 }
 
 export interface ArchiveProgress {
@@ -66,7 +63,7 @@ export interface SlotAccess {
   /** Like `drop`, but first terminates the process that uses the slot. */
   evict(name: string): Promise<void>;
   /** Terminates the sessions that may not know of the catalog guard, and waits until they are gone. */
-  endOldReaders(listing: SlotListing): Promise<void>;
+  endOldReaders(): Promise<void>;
   /** Writes a snapshot, given in hexadecimal, to a primary's WAL. */
   logSnapshot(snapshot: string): Promise<LoggedSnapshot>;
   /** Returns null if the local WAL does not contain it. */

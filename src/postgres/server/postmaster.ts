@@ -1,15 +1,6 @@
 /** Signals the local server and determines from its files whether it has stopped. */
 
-import {
-  closeSync,
-  existsSync,
-  openSync,
-  readlinkSync,
-  readSync,
-  realpathSync,
-  statSync,
-  writeFileSync,
-} from "node:fs";
+import { closeSync, existsSync, openSync, readlinkSync, readSync, realpathSync, statSync } from "node:fs";
 import { stat as statFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -26,7 +17,7 @@ import { recordEnd } from "../formats/wal-page.js";
 import { lengthBytes, recordLength } from "../formats/wal-record.js";
 import { serversIn, signalUnlessGone, titleOf } from "../os/processes.js";
 
-const signals = { fast: "SIGINT", immediate: "SIGQUIT", reload: "SIGHUP", promote: "SIGUSR1" } as const;
+const signals = { fast: "SIGINT", immediate: "SIGQUIT", reload: "SIGHUP" } as const;
 
 /**
  * Signals the postmaster of `pgdata`; does not wait for it to exit.
@@ -40,12 +31,6 @@ export async function stopServer(pgdata: string, mode: "fast" | "immediate", exp
 /** Makes the server reload its configuration. Parameters and result are as for `stopServer`. */
 export async function reloadServer(pgdata: string, expectedPid?: number): Promise<boolean> {
   return signalServer(pgdata, "reload", expectedPid);
-}
-
-/** Requests promotion like `pg_ctl promote`, without a connection. Does not wait, and can be repeated. */
-export function promoteServer(pgdata: string): void {
-  writeFileSync(join(pgdata, "promote"), "");
-  signalServer(pgdata, "promote");
 }
 
 function signalServer(pgdata: string, what: keyof typeof signals, expectedPid?: number): boolean {

@@ -5,7 +5,6 @@ import { join } from "node:path";
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, parseLsn } from "../../control/values/lsn.js";
 import type { ServerAccess, ServerStatus } from "../access/types.js";
-import { ServerError } from "../errors.js";
 import { viewOf } from "../formats/bytes.js";
 import { readControlFile } from "../formats/control-file.js";
 import { newestTimeline, segmentName } from "../formats/wal-chain.js";
@@ -55,13 +54,11 @@ export class WalDamage {
   /**
    * Makes replay wait for the next WAL receiver, which overwrites the current segment from its start. Nothing is removed.
    * @param damagedUpTo the result of `damagedUpTo`
-   * @throws ServerError without the control worker, or if the server's library is older than 0.5.0
+   * @throws ServerError
    */
   async refetch(damagedUpTo: Lsn | null): Promise<void> {
-    const { askWorker } = this.#access;
-    if (askWorker === undefined) throw new ServerError("SERVER_STATE", "the agent has no background workers");
     if (damagedUpTo !== null) this.#forgotten = { timeline: (await this.#access.status()).timeline, lsn: damagedUpTo };
-    await askWorker("refetch-wal");
+    await this.#access.askWorker("refetch-wal");
   }
 }
 

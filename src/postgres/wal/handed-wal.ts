@@ -93,9 +93,7 @@ export class HandedWal {
 
   /** Makes an idle startup process read pg_wal. */
   async wake(): Promise<void> {
-    const { access, configurator } = this.#context;
-    // Fall back to a reload, because a library before 0.5.0 lacks the command.
-    await (access.askWorker?.("wake-recovery").catch(() => configurator.reload()) ?? configurator.reload());
+    await this.#context.access.askWorker("wake-recovery");
   }
 
   async #remember(note: Note): Promise<void> {

@@ -46,8 +46,8 @@ export function commitsIn(lines: readonly string[]): number {
 }
 
 /**
- * Returns the XID if the record shows that its transaction had no client. Libraries before 0.7.0 write no such record, but their
- * probes have a logical message, which PostgreSQL 13's pg_waldump does not identify.
+ * Returns the XID if the record shows that its transaction had no client. The probes of a 0.9.0 agent without workers
+ * have a logical message instead, which PostgreSQL 13's pg_waldump does not identify.
  */
 export function markedTransaction(line: string): string | null {
   return /tx: +([1-9]\d*), [^"]* desc: (?:NOOP|MESSAGE transactional, prefix "pg_replica\.)/.exec(line)?.[1] ?? null;

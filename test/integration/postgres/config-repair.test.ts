@@ -16,7 +16,6 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, before, test } from "node:test";
-import { createLoginAccess } from "../../../src/postgres/access/login-access.js";
 import type { ServerAccess } from "../../../src/postgres/access/types.js";
 import { createWorkerAccess } from "../../../src/postgres/access/worker-access.js";
 import { Configurator } from "../../../src/postgres/config/configure.js";
@@ -87,16 +86,14 @@ async function values(): Promise<Record<string, string>> {
   return Object.fromEntries(rows.map(({ name, value }) => [name, value]));
 }
 
-function connect(kind: string): ServerAccess {
+function connect(): ServerAccess {
   const options = { dsn: () => server.dsn, markerKey: "", deadlines };
   assert.ok(server.workers);
-  return kind === "workers"
-    ? createWorkerAccess(server.workers, options)
-    : createLoginAccess({ ...options, socketDirectory: server.directory, port: server.port, pgdata: server.pgdata });
+  return createWorkerAccess(server.workers, options);
 }
 
-async function reloadWithRepair(kind = "workers"): Promise<DisabledLine[]> {
-  const access = connect(kind);
+async function reloadWithRepair(): Promise<DisabledLine[]> {
+  const access = connect();
   const disabled: DisabledLine[] = [];
   reloads += 1;
   try {
@@ -116,11 +113,11 @@ function exposedFiles(): string[] {
 }
 
 const problems = async () =>
-  (await checkPastRepairs(await readConfigTree([configFile, join(server.pgdata, "postgresql.auto.conf")])))
+  checkPastRepairs(await readConfigTree([configFile, join(server.pgdata, "postgresql.auto.conf")]))
     .map(({ problem }) => problem)
     .join("\n");
 
-const damages: ReadonlyArray<readonly [what: string, damage: () => void, warning: RegExp, kind?: string]> = [
+const damages: ReadonlyArray<readonly [what: string, damage: () => void, warning: RegExp]> = [
   ["a new unreadable file in an include_dir", () => write("conf.d/30-new.conf", "work_mem = 8MB\n", 0), /renamed it/],
   ["a dangling link in an include_dir", () => symlinkSync("gone", at("conf.d/05-link.conf")), /renamed it/],
   [
@@ -130,12 +127,7 @@ const damages: ReadonlyArray<readonly [what: string, damage: () => void, warning
     },
     /renamed it/,
   ],
-  [
-    "an unreadable file that set hba_file, by login",
-    () => chmodSync(at("conf.d/10-access.conf"), 0),
-    /renamed/,
-    "login",
-  ],
+  ["an unreadable file that set hba_file", () => chmodSync(at("conf.d/10-access.conf"), 0), /renamed/],
   [
     "an unreadable file that cannot be renamed",
     () => {
@@ -157,15 +149,15 @@ const damages: ReadonlyArray<readonly [what: string, damage: () => void, warning
   ],
 ];
 
-for (const [what, damage, warning, kind] of damages) {
+for (const [what, damage, warning] of damages) {
   test(`the repair of ${what} changes and exposes no value, also after a restart`, async () => {
     await startWithLayout();
     const expected = await values();
     assert.equal(expected.hba_file, at("strict.hba"));
     damage();
-    assert.notDeepEqual(await reloadWithRepair(kind), []);
+    assert.notDeepEqual(await reloadWithRepair(), []);
     assert.deepEqual(await values(), expected);
-    assert.deepEqual(await reloadWithRepair(kind), []);
+    assert.deepEqual(await reloadWithRepair(), []);
     await restart();
     assert.deepEqual(await values(), expected);
     assert.deepEqual(exposedFiles(), []);
@@ -192,7 +184,7 @@ test("a repair keeps the operator's other edits, later files of an include_dir, 
   assert.deepEqual([vacuum_cost_limit, hba_file, max_files_per_process], ["20", at("stricter.hba"), "400"]);
 });
 
-test("the checks report an include, a location and a secret that release 0.3.0 repaired wrongly", async () => {
+test("the checks report a disabled include and a disabled location", async () => {
   rmSync(etc, { recursive: true, force: true });
   const lines = [
     "# disabled by pg_replica: include_dir 'conf.d'",
@@ -202,7 +194,7 @@ test("the checks report an include, a location and a secret that release 0.3.0 r
   ];
   write("main.conf", `${lines.join("\n")}\n`);
   const found = (await problems()).split("\n");
-  assert.equal(found.length, 3);
-  assert.match(found.join(), /line 1 .* no longer read.*line 2 .* other users can read.*line 3 .* another hba_file/);
+  assert.equal(found.length, 2);
+  assert.match(found.join(), /line 1 .* no longer read.*line 3 .* another hba_file/);
   assert.ok(!found.join().includes(secret));
 });

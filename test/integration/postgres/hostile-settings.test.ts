@@ -1,13 +1,10 @@
-// Settings that a database owner makes with ALTER DATABASE do not affect the agent's logins: those to other nodes, and
-// those to its own server if that has no workers. workers.test.ts has the same test for the workers.
+// Settings that a database owner makes with ALTER DATABASE do not affect the agent's logins. workers.test.ts has the same
+// test for the workers.
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { LoginSession } from "../../../src/postgres/access/login-session.js";
 import { withConnection } from "../../../src/postgres/client/connection.js";
-import { createLocalServer } from "../../../src/postgres/local-server.js";
-import { bindir } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
-import { type ControlledServer, patientDeadlines, ServerGroup } from "./servers.js";
+import { type ControlledServer, ServerGroup } from "./servers.js";
 
 const question = `SELECT current_user::text AS name, current_setting('is_superuser') AS super,
   current_setting('search_path') AS path, current_setting('statement_timeout') AS timeout,
@@ -50,88 +47,22 @@ async function timeouts(): Promise<string[]> {
   return rows.map(({ name }) => `${name} = '1 h'`);
 }
 
-function agentSession(): LoginSession {
-  return new LoginSession({
-    purpose: "test",
-    socketDirectory: server.directory,
-    port: server.port,
-    dsn: () => server.dsn,
-    markerKey: "",
-    connectDeadlineMs: 10_000,
-    queryDeadlineMs: 10_000,
-  });
-}
+const ask = (text: string, values: unknown[] = []) =>
+  withConnection(server.dsn, {}, async (client) => (await client.query(text, values)).rows);
 
-test("the agent's local session ignores the database's settings", async () => {
-  const session = agentSession();
-  try {
-    assert.deepEqual(await session.query(question), [wanted]);
-    assert.deepEqual(await session.query(limited), []);
-    const time = "2026-01-02 03:04:05+00";
-    assert.deepEqual(await session.query(`SELECT '${time}'::timestamptz::text AS time`), [{ time }]);
-    // Keys and verifiers are parameters.
-    await assert.rejects(
-      session.query("SELECT 1 / length($1::text) - length($1::text) / 0", ["the-marker-key"]),
-      /division by zero/,
-    );
-    // What belongs to the error is written with it, the statement last.
-    await waitFor("the error in the log", () => /ERROR: +division by zero/.test(server.log()));
-    await session.query("DO $$ BEGIN RAISE LOG 'after the error'; END $$");
-    await waitFor("the next log line", () => /after the error/.test(server.log()));
-    assert.doesNotMatch(server.log(), /the-marker-key|STATEMENT: +SELECT 1 \//);
-  } finally {
-    session.close();
-  }
+test("a connection ignores the database's settings", async () => {
+  assert.deepEqual(await ask(question), [wanted]);
+  assert.deepEqual(await ask(limited), []);
+  const time = "2026-01-02 03:04:05+00";
+  assert.deepEqual(await ask(`SELECT '${time}'::timestamptz::text AS time`), [{ time }]);
+  // Verifiers are parameters.
+  await assert.rejects(ask("SELECT 1 / length($1::text) - length($1::text) / 0", ["a-verifier"]), /division by zero/);
+  await ask("DO $$ BEGIN RAISE LOG 'after the error'; END $$");
+  await waitFor("the next log line", () => /after the error/.test(server.log()));
+  assert.doesNotMatch(server.log(), /a-verifier/);
 });
 
 test("the agent connects although its role's session_preload_libraries is missing", async () => {
-  const [before, after] = [agentSession(), agentSession()];
-  try {
-    await before.query("ALTER ROLE current_user SET session_preload_libraries = 'not there'");
-    assert.deepEqual(await after.query(question), [wanted]);
-    assert.deepEqual((await withConnection(server.dsn, {}, (peer) => peer.query(question))).rows, [wanted]);
-  } finally {
-    await before.query("ALTER ROLE current_user RESET session_preload_libraries");
-    before.close();
-    after.close();
-  }
-});
-
-test("a connection to another node ignores the database's settings", async () => {
-  await withConnection(server.dsn, {}, async (client) => {
-    assert.deepEqual((await client.query(question)).rows, [wanted]);
-    assert.deepEqual((await client.query(limited)).rows, []);
-  });
-});
-
-test("the agent switches roles when its connection string changes, so the old role can be dropped", async () => {
-  const admin = agentSession();
-  const options = {
-    socketDirectory: server.directory,
-    port: server.port,
-    pgdata: server.pgdata,
-    bindir,
-    markerKey: "",
-    dsn: "user=first",
-    deadlines: patientDeadlines,
-    log: () => undefined,
-    askReplay: () => Promise.reject(new Error("no agent, no supervisor")),
-  };
-  const local = createLocalServer(options);
-  const check = async () => {
-    const { reachable, why } = await local.observe();
-    assert.ok(reachable, why ?? "");
-  };
-  try {
-    await admin.query("CREATE ROLE first SUPERUSER LOGIN");
-    await check();
-    await admin.query("CREATE ROLE second SUPERUSER LOGIN");
-    options.dsn = "user=second";
-    await check();
-    await admin.query("DROP ROLE first");
-    await check();
-  } finally {
-    await local.close();
-    admin.close();
-  }
+  await ask("ALTER ROLE current_user SET session_preload_libraries = 'not there'");
+  assert.deepEqual(await ask(question), [wanted]);
 });

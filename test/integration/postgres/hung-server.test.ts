@@ -67,11 +67,6 @@ describe("a hung server", () => {
     await sources[1]?.stop();
   });
 
-  const accesses = {
-    "through the workers": () => primary.local(deadlines),
-    "through a login": () => primary.localWithLogin(deadlines),
-  };
-
   it("with a frozen postmaster, the workers answer, and only the connection probe fails", async () => {
     const local = primary.local(deadlines);
     await waitUntilConnected(local);
@@ -86,38 +81,22 @@ describe("a hung server", () => {
     }
   });
 
-  it("with a frozen postmaster, new logins time out and open sessions work", async () => {
-    const open = primary.localWithLogin(deadlines);
-    await waitUntilConnected(open);
-    signal(primary.postmasterPid(), "SIGSTOP");
+  it("with every process frozen, all requests time out, and succeed again afterwards", async () => {
+    const local = primary.local(deadlines);
+    await waitUntilConnected(local);
+    const pids = [primary.postmasterPid(), ...childPids(primary.postmasterPid())];
+    for (const pid of pids) signal(pid, "SIGSTOP");
     try {
-      assert.equal((await open.observe()).reachable, true);
-      const seen = await primary.localWithLogin(deadlines).observe();
-      assert.equal(seen.reachable, false);
-      assert.match(seen.why ?? "", /no answer to a connection within 2000 ms/);
+      assert.equal((await local.observe()).reachable, false);
+      await assert.rejects(local.probeCommit(""), { code: "SERVER_DEADLINE" });
+      await assert.rejects(local.checkpoint(), { code: "SERVER_DEADLINE" });
     } finally {
-      signal(primary.postmasterPid(), "SIGCONT");
+      for (const pid of pids) signal(pid, "SIGCONT");
     }
+    // On a busy machine, the lease has run out meanwhile.
+    await primary.open();
+    await waitUntilConnected(local);
   });
-
-  for (const [how, access] of Object.entries(accesses)) {
-    it(`with every process frozen, all requests ${how} time out, and succeed again afterwards`, async () => {
-      const local = access();
-      await waitUntilConnected(local);
-      const pids = [primary.postmasterPid(), ...childPids(primary.postmasterPid())];
-      for (const pid of pids) signal(pid, "SIGSTOP");
-      try {
-        assert.equal((await local.observe()).reachable, false);
-        await assert.rejects(local.probeCommit(""), { code: "SERVER_DEADLINE" });
-        await assert.rejects(local.checkpoint(), { code: "SERVER_DEADLINE" });
-      } finally {
-        for (const pid of pids) signal(pid, "SIGCONT");
-      }
-      // On a busy machine, the lease has run out meanwhile.
-      await primary.open();
-      await waitUntilConnected(local);
-    });
-  }
 
   it("with the control worker frozen, the probe fails, and succeeds once the worker continues", async () => {
     const local = primary.local(deadlines);
@@ -133,34 +112,15 @@ describe("a hung server", () => {
     await waitUntilConnected(local);
   });
 
-  it("with the backend of a login frozen, the probe fails and then succeeds on a new connection", async () => {
-    const local = primary.localWithLogin(deadlines);
-    await waitUntilConnected(local);
-    const backend = Number(
-      await primary.text(
-        "SELECT pid FROM pg_stat_activity WHERE query LIKE '%pg_replica.probe%' AND state = 'idle' ORDER BY backend_start DESC LIMIT 1",
-      ),
-    );
-    process.kill(backend, "SIGSTOP");
-    try {
-      await assert.rejects(local.probeCommit(""), { code: "SERVER_DEADLINE" });
-      await local.probeCommit("");
-    } finally {
-      process.kill(backend, "SIGCONT");
-    }
-  });
-
   it("after a kill, it is reported unreachable with a reason, and no unhandled error is raised", async () => {
-    const locals = Object.values(accesses).map((access) => access());
-    for (const local of locals) await waitUntilConnected(local);
+    const local = primary.local(deadlines);
+    await waitUntilConnected(local);
     await primary.killAll();
-    for (const local of locals) {
-      const seen = await local.observe();
-      assert.equal(seen.reachable, false);
-      assert.equal(seen.inRecovery, null);
-      assert.ok(seen.why);
-      await assert.rejects(local.probeCommit(""), { code: "SERVER_UNREACHABLE" });
-    }
+    const seen = await local.observe();
+    assert.equal(seen.reachable, false);
+    assert.equal(seen.inRecovery, null);
+    assert.ok(seen.why);
+    await assert.rejects(local.probeCommit(""), { code: "SERVER_UNREACHABLE" });
   });
 });
 
@@ -181,24 +141,17 @@ describe("a server with slow storage", () => {
   });
   after(() => cluster.close());
 
-  const accesses = {
-    "through the workers": (checkpointMs: number) => primary.local({ checkpointMs }),
-    "through a login": (checkpointMs: number) => primary.localWithLogin({ checkpointMs }),
-  };
-
-  for (const [how, access] of Object.entries(accesses)) {
-    it(`a checkpoint ${how} advances while it flushes files`, async () => {
-      await forEachTable("UPDATE t%s SET i = i + 1");
-      const speedUp = disk.slow(300);
-      const running = primary.query("CHECKPOINT");
-      await waitForFlush();
-      let reported = 0;
-      // Four reports take longer than this limit.
-      const checkpoint = access(4000).checkpoint(() => reported++);
-      await Promise.race([checkpoint, waitFor("reports of progress", () => reported >= 4)]).finally(speedUp);
-      await Promise.all([checkpoint, running]);
-    });
-  }
+  it("a checkpoint advances while it flushes files", async () => {
+    await forEachTable("UPDATE t%s SET i = i + 1");
+    const speedUp = disk.slow(300);
+    const running = primary.query("CHECKPOINT");
+    await waitForFlush();
+    let reported = 0;
+    // Four reports take longer than this limit.
+    const checkpoint = primary.local({ checkpointMs: 4000 }).checkpoint(() => reported++);
+    await Promise.race([checkpoint, waitFor("reports of progress", () => reported >= 4)]).finally(speedUp);
+    await Promise.all([checkpoint, running]);
+  });
 
   it("the wait for the synchronous list advances while the checkpointer flushes files", async () => {
     await forEachTable("UPDATE t%s SET i = i + 1");
@@ -218,10 +171,8 @@ describe("a server with slow storage", () => {
     await freeze(pid);
     speedUp();
     try {
-      const checkpoints = Object.values(accesses).map((access) =>
-        access(2500).checkpoint(() => assert.fail("it has advanced")),
-      );
-      await Promise.all(checkpoints.map((checkpoint) => assert.rejects(checkpoint, /the checkpoint made no progress/)));
+      const checkpoint = primary.local({ checkpointMs: 2500 }).checkpoint(() => assert.fail("it has advanced"));
+      await assert.rejects(checkpoint, /the checkpoint made no progress/);
     } finally {
       signal(pid, "SIGCONT");
     }

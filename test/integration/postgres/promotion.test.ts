@@ -36,31 +36,6 @@ describe("promotion after the primary fails", () => {
   });
   after(() => cluster.close());
 
-  it("an agent without workers whose login is refused can still recognize a primary", async () => {
-    const locals = [primary.localWithLogin(), next.localWithLogin()];
-    const client = await primary.connect();
-    const onStandby = await next.connect();
-    await client.query("ALTER ROLE current_user NOLOGIN");
-    // An agent that logs in before the standby has replayed this keeps its session, and is never refused.
-    await waitFor("the standby to replay NOLOGIN", async () => {
-      const { rows } = await onStandby.query("SELECT 1 FROM pg_roles WHERE rolname = current_user AND NOT rolcanlogin");
-      return rows.length === 1;
-    });
-    await onStandby.end();
-    await waitFor("the standby to refuse the login", async () => (await locals[1]?.observe())?.refusing === true);
-    const seen = await Promise.all(locals.map((local) => local.observe()));
-    assert.deepEqual(
-      seen.map(({ reachable, refusing, inRecovery }) => [reachable, refusing, inRecovery]),
-      [
-        [false, true, false],
-        [false, true, null],
-      ],
-    );
-    assert.equal((await next.local().observe()).reachable, true, "the workers need no login");
-    await client.query("ALTER ROLE current_user LOGIN");
-    await waitFor("the standby to accept the login", async () => (await locals[1]?.observe())?.reachable === true);
-  });
-
   it("promotes, reports the timeline and switch point, and the other standby follows through a retained slot", async () => {
     const [nextLocal, thirdLocal] = [next.local(), third.local()];
     await nextLocal.maintainSlots({ token: { term: 1, index: 3 }, members: [{ id: 3, confirmedLsn: null }] });
@@ -130,15 +105,6 @@ describe("promotion after the primary fails", () => {
     process.kill(startup, "SIGSTOP");
     try {
       await assert.rejects(third.local().promote(200), { code: "PROMOTION_NOT_DONE" });
-      const local = third.localWithLogin();
-      let waiting: Promise<void> | null = null;
-      await waitFor("the waiting session to sleep", async () => {
-        waiting ??= assert.rejects(local.promote(200), { code: "PROMOTION_NOT_DONE" }).then(() => {
-          waiting = null;
-        });
-        return (await third.text("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")) === "1";
-      });
-      await waiting;
     } finally {
       process.kill(startup, "SIGCONT");
     }

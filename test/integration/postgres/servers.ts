@@ -16,13 +16,11 @@ import { preloadsLibrary, withLibrary } from "./library.js";
 export const patientDeadlines: Partial<Deadlines> = { connectMs: 10_000, queryMs: 10_000 };
 
 export class ControlledServer extends Server {
-  readonly #locals: LocalServer[] = [];
-  /** The one of `#locals` that the workers serve. */
+  /** The `local` that the workers serve. */
   #served: LocalServer | undefined;
-  #hasLibrary = false;
   /** The messages of every `local`. */
   agentLog = "";
-  /** Undefined without the library, or if it found too few worker slots. */
+  /** Undefined without the library. */
   workers: Workers | undefined;
   markerKey = "";
   environment: Readonly<Record<string, string>> = {};
@@ -36,11 +34,10 @@ export class ControlledServer extends Server {
       settings.map((setting) => `-c '${setting.replaceAll("'", "'\\''")}'`),
       this.environment,
     );
-    this.#hasLibrary = settings.includes(preloadsLibrary);
-    if (!this.#hasLibrary) return this;
+    if (!settings.includes(preloadsLibrary)) return this;
     const path = join(this.directory, `config-${this.postmasterPid()}.json`);
     const config = await waitFor("the agent's configuration", () => JSON.parse(readFileSync(path, "utf8")));
-    this.workers = config.server.workers && { ...config.server.workers, postmasterPid: config.server.postmasterPid };
+    this.workers = { ...config.server.workers, postmasterPid: config.server.postmasterPid };
     this.markerKey = config.markerKey;
     return this;
   }
@@ -63,19 +60,9 @@ export class ControlledServer extends Server {
 
   /** The access that an agent would have. It closes the previous one, because a worker serves one agent at a time. */
   local(deadlines: Partial<Deadlines> = {}, markerKey = this.markerKey): LocalServer {
-    assert(this.#hasLibrary, `${this.name} does not have the library, so no agent could run beside it`);
+    const { workers } = this;
+    assert(workers, `${this.name} does not have the library, so no agent could run beside it`);
     void this.#served?.close();
-    const local = this.#createLocal(deadlines, markerKey, this.workers);
-    if (this.workers !== undefined) this.#served = local;
-    return local;
-  }
-
-  /** The fallback of an agent that has no workers. */
-  localWithLogin(deadlines: Partial<Deadlines> = {}): LocalServer {
-    return this.#createLocal(deadlines, this.markerKey, undefined);
-  }
-
-  #createLocal(deadlines: Partial<Deadlines>, markerKey: string, workers: Workers | undefined): LocalServer {
     const local = createLocalServer({
       socketDirectory: this.directory,
       port: this.port,
@@ -90,7 +77,7 @@ export class ControlledServer extends Server {
       workers,
       askReplay: () => Promise.reject(new Error("no agent, no supervisor")),
     });
-    this.#locals.push(local);
+    this.#served = local;
     return local;
   }
 
@@ -103,7 +90,7 @@ export class ControlledServer extends Server {
   }
 
   override async terminate(): Promise<void> {
-    for (const local of this.#locals.splice(0)) await local.close();
+    await this.#served?.close();
     await super.terminate();
   }
 }

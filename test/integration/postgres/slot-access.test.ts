@@ -93,17 +93,6 @@ test("an absent member's slot releases its rows after a checkpoint too, and keep
   assert.deepEqual([await slot("catalog_xmin"), await slot("restart_lsn")], ["null", restartLsn]);
 });
 
-test("if the library cannot list old readers, all sessions are terminated, including the SQL worker's", async () => {
-  const client = await server.connect();
-  await local.maintainSlots({ token, members: [] });
-  const pids = await server.text("SELECT array_agg(pid)::text FROM pg_stat_activity WHERE datid IS NOT NULL");
-  assert(pids.split(",").length >= 3);
-  const { oldReaders: _unknown, ...listing } = await access.list();
-  await access.endOldReaders(listing);
-  await assert.rejects(client.query("SELECT"), sessionEnded);
-  assert.equal(await server.text(`SELECT count(*) FROM pg_stat_activity WHERE pid = ANY ('${pids}')`), "0");
-});
-
 test("the slots' files show the positions that the server reports", async () => {
   await server.query("SELECT pg_create_physical_replication_slot('stored', true)");
   await server.query("SELECT pg_create_physical_replication_slot('stored_unused')");

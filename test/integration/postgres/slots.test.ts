@@ -97,12 +97,6 @@ describe("member slots", () => {
         (await primary.text(`SELECT active FROM pg_replication_slots WHERE slot_name = '${name}'`)) === "true",
     );
     await onPrimary.maintainSlots(wish({ 2: "0/1000000" }));
-    // Unlike a worker, a session shows its last statement.
-    const withLogin = primary.localWithLogin();
-    await withLogin.maintainSlots(wish({ 2: "0/1000000" }));
-    const asked = "SELECT count(*) FROM pg_stat_activity WHERE query ~ '^\\s*SELECT pg_replication_slot_advance'";
-    assert.equal(await primary.text(asked), "0", "the server is not even asked to");
-    await withLogin.close();
     await onPrimary.maintainSlots(wish({}));
     assert.deepEqual(await slotsOf(primary), [name]);
     await onPrimary.maintainSlots(wish({ 2: null }, { term: 5, index: 1 }));

@@ -1,4 +1,4 @@
-// The agent's access to its server through background workers, compared with access by login.
+// The agent's access to its server through background workers.
 // @postgres 13 17 19
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -6,13 +6,13 @@ import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import fc from "fast-check";
-import { createLoginAccess } from "../../../src/postgres/access/login-access.js";
 import type { ServerAccess } from "../../../src/postgres/access/types.js";
 import { createWorkerAccess } from "../../../src/postgres/access/worker-access.js";
 import { Configurator } from "../../../src/postgres/config/configure.js";
 import type { DisabledLine } from "../../../src/postgres/config/rejected-lines.js";
 import { titleOf } from "../../../src/postgres/os/processes.js";
 import { major } from "../../harness/installation.js";
+import { unpadded } from "../../harness/positions.js";
 import { waitFor } from "../../harness/wait.js";
 import { withLibrary } from "./library.js";
 import { type ControlledServer, caughtUp, ServerGroup } from "./servers.js";
@@ -35,13 +35,10 @@ before(async () => {
 });
 after(() => cluster.close());
 
-function accessTo(t: { after(run: () => void): void }, target: ControlledServer, kind = "workers"): ServerAccess {
+function accessTo(t: { after(run: () => void): void }, target: ControlledServer): ServerAccess {
   const options = { dsn: () => target.dsn, markerKey: key, deadlines };
   assert.ok(target.workers);
-  const access =
-    kind === "workers"
-      ? createWorkerAccess(target.workers, options)
-      : createLoginAccess({ ...options, socketDirectory: target.directory, port: target.port, pgdata: target.pgdata });
+  const access = createWorkerAccess(target.workers, options);
   t.after(() => access.close());
   return access;
 }
@@ -64,11 +61,31 @@ test("shared memory and SQL report the same status on a primary and on a standby
   const standby = await cluster.standbyNode("standby", server, [prepares]);
   await server.query("CREATE TABLE t (i int)");
   await caughtUp(server, standby);
-  const ignored = { reloadedAtUs: 0, startupGeneration: 0, syncListGeneration: 0, commitLsn: "0/0", lapses: null };
+  const sql = `
+    SELECT r AS "inRecovery", current_setting('server_version_num')::int AS "versionNum",
+      (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint::float8 AS "startedAtUs",
+      CASE WHEN r THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END::text AS lsn,
+      (SELECT pid FROM pg_stat_wal_receiver) AS receiver, ARRAY(SELECT pid FROM pg_stat_replication) AS senders,
+      current_setting('primary_conninfo') AS upstream, current_setting('max_prepared_transactions')::int AS prepares
+    FROM pg_is_in_recovery() r`;
   for (const target of [server, standby]) {
-    const [workers, login] = [accessTo(t, target), accessTo(t, target, "login")];
+    const access = accessTo(t, target);
     await waitFor(`both statuses of ${target.name} to agree`, async () => {
-      assert.deepEqual({ ...(await workers.status()), ...ignored }, { ...(await login.status()), ...ignored });
+      const { inRecovery, versionNum, startedAtUs, ...status } = await access.status();
+      const [row] = await target.query(sql);
+      assert.deepEqual(
+        { ...row, lsn: unpadded(String(row?.lsn)) },
+        {
+          inRecovery,
+          versionNum,
+          startedAtUs,
+          lsn: status.replayLsn ?? status.flushLsn,
+          receiver: status.receiver?.pid ?? null,
+          senders: status.senders.map(({ pid }) => pid),
+          upstream: status.settings.primaryConninfo,
+          prepares: status.limits.max_prepared_transactions,
+        },
+      );
       return true;
     });
   }
@@ -163,40 +180,43 @@ test("a worker does not serve another operating system user", { skip: process.ge
   assert.deepEqual([runAs(0), runAs(65534)], ["served", "refused"]);
 });
 
-for (const kind of ["workers", "login"]) {
-  test(`a reload through ${kind} disables exactly the rejected lines and keeps the values in force`, async (t) => {
-    const path = join(server.pgdata, "postgresql.conf");
-    const original = readFileSync(path, "latin1");
-    t.after(() => writeFileSync(path, original, "latin1"));
-    const disabled: DisabledLine[] = [];
-    const configurator = new Configurator(accessTo(t, server, kind), (line) => disabled.push(line));
-    appendFileSync(path, "archive_command = 'true'\nvacuum_cost_limit = 321\n");
-    await configurator.apply({ deadlock_timeout: "2s" });
-    await waitFor("the settings to be loaded", async () => (await server.text("SHOW deadlock_timeout")) === "2s");
+test("a reload disables exactly the rejected lines and keeps the values in force", async (t) => {
+  const path = join(server.pgdata, "postgresql.conf");
+  const original = readFileSync(path, "latin1");
+  t.after(() => writeFileSync(path, original, "latin1"));
+  const disabled: DisabledLine[] = [];
+  const configurator = new Configurator(accessTo(t, server), (line) => disabled.push(line));
+  appendFileSync(path, "archive_command = 'true'\nvacuum_cost_limit = 321\n");
+  await configurator.apply({ deadlock_timeout: "2s" });
+  await waitFor("the settings to be loaded", async () => (await server.text("SHOW deadlock_timeout")) === "2s");
 
-    const good = "# caf\xe9\r\nSORT_MEM = 5MB\nsome.placeholder = 1\ntemp_buffers = 'invalid but not fatal'\n";
-    const bad = ["archive_command = cp a b", "vacuum_cost_limt = 1", "include 'missing.conf'"];
-    const broken = `${original}${bad.join("\n")}\n${good}geqo =`;
-    writeFileSync(path, broken, "latin1");
-    await configurator.apply({ deadlock_timeout: "3s" });
+  const good = "# caf\xe9\r\nSORT_MEM = 5MB\nsome.placeholder = 1\ntemp_buffers = 'invalid but not fatal'\n";
+  const bad = ["archive_command = cp a b", "vacuum_cost_limt = 1", "include 'missing.conf'"];
+  const broken = `${original}${bad.join("\n")}\n${good}geqo =`;
+  writeFileSync(path, broken, "latin1");
+  await configurator.apply({ deadlock_timeout: "3s" });
 
-    await waitFor("the reload", async () => (await server.text("SHOW deadlock_timeout")) === "3s");
-    assert.equal(await server.text("SELECT reset_val FROM pg_settings WHERE name = 'archive_command'"), "true");
-    assert.equal(await server.text("SHOW vacuum_cost_limit"), "321");
-    assert.deepEqual(disabled.map(({ line }) => broken.split("\n")[line - 1]).sort(), [...bad, "geqo ="].sort());
-    for (const { backup } of disabled) assert.equal(readFileSync(backup, "latin1"), broken);
-    const undone = readFileSync(path, "latin1").replace(/# disabled by pg_replica: |.*# kept by pg_replica\n/g, "");
-    assert.equal(undone, `${broken}\n`);
-  });
-}
+  await waitFor("the reload", async () => (await server.text("SHOW deadlock_timeout")) === "3s");
+  assert.equal(await server.text("SELECT reset_val FROM pg_settings WHERE name = 'archive_command'"), "true");
+  assert.equal(await server.text("SHOW vacuum_cost_limit"), "321");
+  assert.deepEqual(disabled.map(({ line }) => broken.split("\n")[line - 1]).sort(), [...bad, "geqo ="].sort());
+  for (const { backup } of disabled) assert.equal(readFileSync(backup, "latin1"), broken);
+  const undone = readFileSync(path, "latin1").replace(/# disabled by pg_replica: |.*# kept by pg_replica\n/g, "");
+  assert.equal(undone, `${broken}\n`);
+});
 
-test("with too few worker slots the server starts, and the agent logs in", async () => {
+test("with too few worker slots, a standby raises the limit, and can be promoted", async () => {
   const small = new ServerGroup();
   try {
-    const plain = await small.primary(["max_worker_processes=3"]);
-    const standby = await small.standby("standby", plain, [...withLibrary("b", small), "max_worker_processes=3"]);
-    const { reachable, usesLogin } = await standby.local().observe();
-    assert.deepEqual([reachable, usesLogin], [true, true]);
+    // The launcher of logical replication and pg_prewarm take both slots.
+    const limit = "max_worker_processes=2";
+    const plain = await small.primary([limit]);
+    const libraries = "shared_preload_libraries=pg_prewarm,pg_replica";
+    const standby = await small.standby("standby", plain, [...withLibrary("b", small), libraries, limit]);
+    assert.match(standby.log(), /starting with max_worker_processes = 5 instead of 2/);
+    const local = standby.local();
+    await local.promote(60_000);
+    assert.deepEqual(await local.inspect("SELECT current_setting('max_worker_processes') AS n"), [{ n: "5" }]);
   } finally {
     await small.close();
   }

@@ -6,14 +6,17 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { compareLsn } from "../../../src/control/values/lsn.js";
 import { dumpRecords, redirectTablespaces } from "../../../src/features/backups/tasks/wal-records.js";
+import type { Session } from "../../../src/postgres/access/types.js";
 import { readResourceUse } from "../../../src/postgres/checks/resources.js";
 import { readControlFile } from "../../../src/postgres/formats/control-file.js";
+import { ServerStallProbes } from "../../../src/postgres/observe/stall-probes.js";
 import { titleOf } from "../../../src/postgres/os/processes.js";
 import { isArchiver } from "../../../src/postgres/prepare/orphans.js";
 import { removedCatalogRows } from "../../../src/postgres/retention/catalog-pruning.js";
 import { isLogCollector } from "../../../src/postgres/server/postmaster.js";
 import { parseTitle } from "../../../src/postgres/server/shutdown-progress.js";
 import { findStartupProcess } from "../../../src/postgres/server/startup-process.js";
+import type { WalDamage } from "../../../src/postgres/wal/damaged-wal.js";
 import { countCommits } from "../../../src/postgres/wal/lost-commits.js";
 import { bindir, major, pgConfig, runTool } from "../../harness/installation.js";
 import { childPids } from "../../harness/server.js";
@@ -139,8 +142,8 @@ test("the processes are recognized by their titles", async () => {
 });
 
 test("replay that waits for a query's buffer pin or lock is recognized as a conflict", async () => {
-  const { stallProbes } = standby.localWithLogin();
-  assert(stallProbes !== undefined);
+  const sql = { query: (text: string) => standby.query(text) } as unknown as Session;
+  const stallProbes = new ServerStallProbes({ sql, status: assert.fail }, standby.pgdata, {} as WalDamage);
   await primary.query("CREATE TABLE pinned AS SELECT 1 AS id");
   await primary.query("BEGIN; INSERT INTO pinned VALUES (2); ROLLBACK");
   await primary.query("CREATE TABLE flushed ()");

@@ -11,7 +11,7 @@ import type { NodeContext } from "../../../src/agent/context.js";
 import type { SharedLease } from "../../../src/agent/link.js";
 import type { Clock } from "../../../src/agent/runtime/clock.js";
 import { Logger } from "../../../src/agent/runtime/logger.js";
-import { type AgentConfig, assumedSettings } from "../../../src/control/config/agent-config.js";
+import { type AgentConfig, witnessSettings } from "../../../src/control/config/agent-config.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { Command, CommandBody, Outcome } from "../../../src/control/state/entries.js";
 import type { Token } from "../../../src/control/values/token.js";
@@ -203,7 +203,7 @@ export function bodyOfType<K extends CommandBody["type"]>(
 
 export function configOf(settings: Partial<AgentConfig> = {}): AgentConfig {
   return {
-    ...assumedSettings,
+    ...witnessSettings,
     markerKey: "key",
     stateDir: "/state",
     maximumLagOnFailover: -1,

@@ -6,7 +6,7 @@
  */
 
 import type { Millis } from "../../../raft/types.js";
-import { assumedSettings } from "../../config/agent-config.js";
+import { witnessSettings } from "../../config/agent-config.js";
 import { lastAdvanceMs, replayStallMs } from "../../peers/advance.js";
 import type { Gossip } from "../../peers/gossip.js";
 import type { Member } from "../../state/member.js";
@@ -35,7 +35,7 @@ const nothingAtRisk: CrashVerdict = { waits: false, remark: "" };
 const promotionBacklogBytes = 64 * 1024 * 1024;
 
 /** How long an operator's failover waits for a primary whose own limit is 0, as when its storage has failed: the default limit. */
-const requestedWaitMs: Millis = assumedSettings.crashRecoveryTimeoutMs;
+const requestedWaitMs: Millis = witnessSettings.crashRecoveryTimeoutMs;
 
 /** Decides whether to promote `chosen` now, or to wait for commits that only the last primary may have. */
 export function judgeCrash(input: LeaderInput, recruit: Recruit, admitted: Admitted, chosen: Candidate): CrashVerdict {

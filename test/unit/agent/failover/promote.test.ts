@@ -82,7 +82,6 @@ class Candidate extends ScriptedNode {
         return fork;
       },
       writeRecord: hang,
-      switchWal: hang,
       isFlushedBy: hang,
     };
     this.lease = new LeaseKeeper({ ...context, link, unfit: reconciler.unfit, outbox: { sendToLeader } });

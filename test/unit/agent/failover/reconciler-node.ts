@@ -102,7 +102,6 @@ export class Node {
       reachable: true,
       why: null,
       rejecting: false,
-      refusing: false,
       inRecovery: true,
       timeline: 1,
       replayLsn: "0/100",
@@ -157,9 +156,6 @@ export class Node {
       writeRecord: async () => {
         this.events.push("record");
         return "0/250";
-      },
-      switchWal: async () => {
-        this.events.push("switch");
       },
       isFlushedBy: async () => this.flushed,
       maintainSlots: unexpected,

@@ -13,7 +13,6 @@ import {
 } from "../../../../src/control/retention/slot-rules.js";
 import type { WalSpace } from "../../../../src/control/retention/wal-space.js";
 import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
-import { refusal } from "../../../../src/control/state/outcome.js";
 import type { LogicalState, SlotState } from "../../../../src/control/state/retention.js";
 import { blockerOf } from "../../../../src/control/values/findings.js";
 import type { Token } from "../../../../src/control/values/token.js";
@@ -61,8 +60,7 @@ export class Node {
   /** Applies while the node is a standby. */
   isStreaming = true;
   writeError: ServerError | null = null;
-  /** Undefined for the library of 0.3.0. */
-  oldReaders: number[] | undefined = [];
+  oldReaders: number[] = [];
   hasEndedReaders = false;
   mappings: string[] = [];
   /** What a search of the WAL finds, or why it fails. */
@@ -184,7 +182,7 @@ export class Node {
         this.model.afterList();
         return {
           slots,
-          ...(this.oldReaders && { oldReaders: this.oldReaders }),
+          oldReaders: this.oldReaders,
           inRecovery: this.model.primary !== this || this.model.cluster.state.phase.kind !== "steady",
           lsn: lsn(this.data.position),
           replicatedLsn: lsn(Math.max(...this.model.standbys.map(({ data }) => data.position))),
@@ -302,20 +300,18 @@ export async function withSlot(prepare: (model: Model) => unknown = () => undefi
   return model;
 }
 
-/** Returns a function that completes the upgrade. */
-export function keepOldMember(model: Model): () => void {
-  const { submit } = model;
-  model.submit = (command) =>
-    /isChecked|snapshotAt/.test(JSON.stringify(command)) ? refusal("old-member", "upgrade c") : submit(command);
-  return () => Object.assign(model, { submit });
-}
-
-/** Like `withSlot`, while a member runs 0.3.0. */
-export async function beforeUpgrade(prepare: (model: Model) => unknown = () => undefined) {
-  let upgrade = (): void => undefined;
+/** Like `withSlot`, but no record is marked as checked until `allowMark` is called. */
+export async function withUncheckedSlot(prepare: (model: Model) => unknown = () => undefined) {
+  let allowMark = (): void => undefined;
   const model = await withSlot((one) => {
-    upgrade = keepOldMember(one);
+    const { submit } = one;
+    one.submit = (command) => {
+      if (command.type !== "recordSlots") return submit(command);
+      const { isChecked: _, ...record } = command.record;
+      return submit({ ...command, record });
+    };
+    allowMark = () => void Object.assign(one, { submit });
     prepare(one);
   });
-  return { model, upgrade };
+  return { model, allowMark };
 }

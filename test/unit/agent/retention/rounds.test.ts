@@ -5,7 +5,6 @@ import { catalogGuard, staleLimitMs, walGuard } from "../../../../src/control/re
 import { ServerError } from "../../../../src/postgres/errors.js";
 import { upstream } from "../../control/standby-cluster/builders.js";
 import {
-  beforeUpgrade,
   blocker,
   logicalSlot,
   lsn,
@@ -15,6 +14,7 @@ import {
   recorded,
   removal,
   withSlot,
+  withUncheckedSlot,
 } from "./model.js";
 
 type Change = (model: Model) => unknown;
@@ -229,7 +229,7 @@ for (const [what, change] of [
 }
 
 test("a standby searches its WAL for a recorded slot of which it has no copy", async () => {
-  const { model } = await beforeUpgrade(({ b }) => Object.assign(b, { removedRows: [removal(5, 90)] }));
+  const { model } = await withUncheckedSlot(({ b }) => Object.assign(b, { removedRows: [removal(5, 90)] }));
   assert.match(blocker(model.b), /catalog rows that the slot needs have been removed/);
 });
 
@@ -243,7 +243,7 @@ test("a former primary searches its WAL for a slot that is not recorded", async 
 });
 
 test("a slot that advances during the search is not blamed for the rows that it released", async () => {
-  const { model } = await beforeUpgrade();
+  const { model } = await withUncheckedSlot();
   const { a } = model;
   a.access.removedCatalogRows = async () => {
     a.put(logicalSlot("cdc", 95));

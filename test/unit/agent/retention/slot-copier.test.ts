@@ -6,7 +6,6 @@ import { refusal } from "../../../../src/control/state/outcome.js";
 import { noSlots, type SlotState } from "../../../../src/control/state/retention.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import {
-  beforeUpgrade,
   blocker,
   history,
   largeSnapshot,
@@ -17,6 +16,7 @@ import {
   recorded,
   removal,
   withSlot,
+  withUncheckedSlot,
 } from "./model.js";
 
 /** From this version on, a logical slot on a standby can be a user's. */
@@ -81,7 +81,7 @@ test("a standby gives up a slot's WAL at max_slot_wal_keep_size", async () => {
 });
 
 test("a standby drops a copy whose catalog rows it finds removed in the WAL", async () => {
-  const { model } = await beforeUpgrade();
+  const { model } = await withUncheckedSlot();
   model.b.removedRows = [removal(5, 95)];
   for (const _round of [1, 2]) await model.synchronize();
   assert.deepEqual([model.b.userSlots, model.c.userSlots], [[], ["cdc"]]);
@@ -217,25 +217,19 @@ for (const [what, chosen, slot, isNative, isChecked] of [
 }
 
 test("a promotion that loses nothing does not wait for an entry in a record that is not checked yet", async () => {
-  const { model } = await beforeUpgrade();
+  const { model } = await withUncheckedSlot();
   model.a.put(logicalSlot("young", 95));
   model.submit = () => refusal("timeout", "the outcome is unknown");
   await assert.doesNotReject(model.promote(model.a));
 });
 
-for (const [what, chosen, oldReaders, ended] of [
-  ["a standby with the library of 0.3.0 terminates all sessions", "b", undefined, "all sessions"],
-  ["a former primary with the library of 0.3.0 terminates no session", "a", undefined, null],
-  ["a former primary terminates the transactions that its library lists", "a", [4711], "the sessions with PID 4711"],
-] satisfies Array<[string, "a" | "b", number[] | undefined, string | null]>) {
-  test(`the promotion of ${what}`, async () => {
-    const model = await withSlot();
-    const node = Object.assign(model[chosen], { oldReaders });
-    await model.promote(node);
-    assert.equal(node.hasEndedReaders, ended !== null);
-    assert(ended === null || node.log.has(`warning: terminating ${ended}`));
-  });
-}
+test("the promotion of a former primary terminates the transactions that its library lists", async () => {
+  const model = await withSlot();
+  model.a.oldReaders = [4711];
+  await model.promote(model.a);
+  assert(model.a.hasEndedReaders);
+  assert(model.a.log.has("warning: terminating the sessions with PID 4711"));
+});
 
 test("an ordinary promotion logs no warning", async () => {
   const model = await withSlot();
@@ -245,25 +239,12 @@ test("an ordinary promotion logs no warning", async () => {
 
 const timeout = () => new ServerError("SERVER_DEADLINE", "a session has not exited");
 
-test("with the library of 0.3.0, sessions that cannot be terminated cost the logical slots but not the promotion", async () => {
-  const model = await withSlot(({ a }) => a.put(physicalSlot("barman", 90)));
-  model.b.oldReaders = undefined;
-  model.b.access.endOldReaders = () => Promise.reject(timeout());
-  await model.promote(model.b);
-  assert.deepEqual([model.b.userSlots, recorded(model)], [["barman"], ["barman"]]);
-  assert.match(history(model), /lost replication slot "cdc": could not terminate its sessions/);
-});
-
-test("any other failure to terminate sessions delays the promotion and keeps the slots", async () => {
-  for (const [oldReaders, error] of [
-    [[4711], timeout()],
-    [undefined, new Error("unexpected")],
-  ] as const) {
-    const model = await withSlot();
-    Object.assign(model.b, { oldReaders }).access.endOldReaders = () => Promise.reject(error);
-    await assert.rejects(model.promote(model.b), error);
-    assert.deepEqual([model.b.userSlots, recorded(model)], [["cdc"], ["cdc"]]);
-  }
+test("a failure to terminate sessions delays the promotion and keeps the slots", async () => {
+  const model = await withSlot();
+  const error = timeout();
+  Object.assign(model.b, { oldReaders: [4711] }).access.endOldReaders = () => Promise.reject(error);
+  await assert.rejects(model.promote(model.b), error);
+  assert.deepEqual([model.b.userSlots, recorded(model)], [["cdc"], ["cdc"]]);
 });
 
 test("a former primary that cannot guard the catalog keeps its logical slots, but removes them from the record", async () => {

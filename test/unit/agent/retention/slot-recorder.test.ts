@@ -5,7 +5,6 @@ import { refusal } from "../../../../src/control/state/outcome.js";
 import type { SlotState } from "../../../../src/control/state/retention.js";
 import { formatToken } from "../../../../src/control/values/token.js";
 import {
-  beforeUpgrade,
   history,
   largeSnapshot,
   logicalSlot,
@@ -17,6 +16,7 @@ import {
   removal,
   withLogical,
   withSlot,
+  withUncheckedSlot,
 } from "./model.js";
 
 const recordOf = ({ cluster }: Model, name = "cdc") => slotNamed(cluster.state.slots?.slots ?? [], name);
@@ -45,24 +45,24 @@ test("the catalog guard stays after a commit with an unknown outcome, and advanc
 });
 
 test("the entry that marks the record as checked also lets the catalog guard advance", async () => {
-  const { model, upgrade } = await beforeUpgrade();
-  upgrade();
+  const { model, allowMark } = await withUncheckedSlot();
+  allowMark();
   model.a.put(logicalSlot("cdc", 95));
   await model.a.round();
   assert.deepEqual([model.cluster.state.slots?.isChecked, guardOf(model.a), model.a.log.lines], [true, 95, []]);
 });
 
 test("the record is not marked as checked while the primary cannot search its WAL", async () => {
-  const { model, upgrade } = await beforeUpgrade(({ a }) =>
+  const { model, allowMark } = await withUncheckedSlot(({ a }) =>
     Object.assign(a, { removedRows: new Error("no pg_waldump") }),
   );
-  upgrade();
+  allowMark();
   await model.a.round();
   assert.deepEqual([model.cluster.state.slots?.isChecked, recorded(model)], [undefined, ["cdc"]]);
 });
 
 test("failover slots and invalidated slots are neither copied nor dropped as damaged", async () => {
-  const { model } = await beforeUpgrade(({ a }) => {
+  const { model } = await withUncheckedSlot(({ a }) => {
     a.put(logicalSlot("native", 90), { isNative: true });
     a.put(logicalSlot("invalid", 90), { isInvalid: true });
     a.removedRows = [removal(5, 90)];
@@ -117,7 +117,8 @@ test("an unrecordable slot is given up after ten minutes if its restart position
 });
 
 /** One record with this snapshot uses up the budget of the next seconds. */
-const costly = (position: number) => logicalSlot("cdc", position, "ab".repeat(30_000));
+/** Their snapshots stay in the record, and exceed the budget of a burst. */
+const costly = Array.from({ length: 40 }, (_, n) => logicalSlot(`other${n}`, 99, "ab".repeat(500)));
 
 for (const [what, slots, mappings, isRecorded] of [
   ["a new position waits, and so does the catalog guard", [], [], false],
@@ -126,12 +127,11 @@ for (const [what, slots, mappings, isRecorded] of [
   ["a slot's first mapping file is recorded at once", [], ["map-5-4eb-0_60-2e0-2e1"], true],
 ] satisfies Array<[string, SlotState[], string[], boolean]>) {
   test(`when the budget is used up, ${what}`, async () => {
-    const { model, upgrade } = await beforeUpgrade(({ a }) => {
-      a.put(costly(90));
-      a.put(physicalSlot("barman", null));
+    const model = await withSlot(({ a }) => {
+      a.listing = { capacity: 64 };
+      for (const slot of [...costly, physicalSlot("barman", null)]) a.put(slot);
     });
-    upgrade();
-    for (const slot of [costly(95), ...slots]) model.a.put(slot);
+    for (const slot of [logicalSlot("cdc", 95), ...slots]) model.a.put(slot);
     model.a.mappings = mappings;
     await model.a.round();
     const expected = isRecorded ? 95 : 90;
@@ -170,23 +170,18 @@ test("a snapshot that is not recorded yet is written once under each promotion",
   assert.equal(model.loggedSnapshots.size, 2);
 });
 
-test("a snapshot that moves to the WAL after an upgrade is written once, and belongs to the current history", async () => {
-  const { model, upgrade } = await beforeUpgrade(withLargeSnapshot);
+test("a snapshot in an older record is moved to the WAL once, and belongs to the current history", async () => {
+  const model = await withSlot();
+  const { state } = model.cluster;
+  const record = state.slots ?? assert.fail();
+  const slots = record.slots.map((slot) => ({ ...slot, ...logicalSlot("cdc", 90, largeSnapshot) }));
+  model.cluster.state = { ...state, slots: { ...record, slots } };
   await model.promote(model.b);
-  upgrade();
   for (const _round of [1, 2, 3]) await model.b.round();
   await model.synchronize();
   assert.equal(model.loggedSnapshots.size, 1);
   const { token, logical } = recordOf(model) ?? {};
   assert.deepEqual([token, logical?.snapshot], [formatToken(model.b.data.marker), ""]);
-});
-
-test("a primary with the library of 0.3.0 keeps a large snapshot in the record", async () => {
-  const model = await withSlot((one) => {
-    withLargeSnapshot(one);
-    one.a.oldReaders = undefined;
-  });
-  assert.deepEqual([model.loggedSnapshots.size, recordOf(model)?.logical?.snapshot], [0, largeSnapshot]);
 });
 
 test("a large snapshot goes to the WAL before the primary has applied the first record", async () => {

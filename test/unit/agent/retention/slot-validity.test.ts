@@ -3,10 +3,8 @@ import { test } from "node:test";
 import type { CommandBody } from "../../../../src/control/state/entries.js";
 import { parseLsn } from "../../../../src/control/values/lsn.js";
 import {
-  beforeUpgrade,
   blocker,
   history,
-  keepOldMember,
   largeSnapshot,
   logicalSlot,
   Model,
@@ -14,15 +12,16 @@ import {
   recorded,
   removal,
   withSlot,
+  withUncheckedSlot,
 } from "./model.js";
 
-/** Node b has been promoted with a slot that lags, while a member runs 0.3.0. */
-async function carriedBeforeUpgrade(prepare: (model: Model) => unknown) {
-  const { model, upgrade } = await beforeUpgrade();
+/** Node b has been promoted with a slot that lags, and the record is not marked as checked. */
+async function carriedUnchecked(prepare: (model: Model) => unknown) {
+  const { model, allowMark } = await withUncheckedSlot();
   await model.promote(model.b);
   prepare(model);
   await model.synchronize();
-  return { model, upgrade };
+  return { model, allowMark };
 }
 
 test("a transaction from before the copy blocks a switchover, and a failover ends it and keeps the slot", async () => {
@@ -33,9 +32,8 @@ test("a transaction from before the copy blocks a switchover, and a failover end
 });
 
 test("a promotion without logical slots ends no session", async () => {
-  const model = await withSlot(({ a, b }) => {
+  const model = await withSlot(({ a }) => {
     a.put({ name: "cdc", restartLsn: "0/5A", catalogXmin: 0 });
-    b.oldReaders = undefined;
   });
   await model.promote(model.b);
   assert.deepEqual([model.b.hasEndedReaders, model.b.slots.has("cdc")], [false, true]);
@@ -88,15 +86,15 @@ for (const [catalog, database] of [
   ["its database's", 5],
   ["shared", 0],
 ] as const) {
-  test(`a slot carried by 0.3.0 is dropped everywhere if the WAL removes ${catalog} catalog rows that it needs`, async () => {
-    const { model } = await carriedBeforeUpgrade(({ b }) => Object.assign(b, { removedRows: [removal(database, 90)] }));
+  test(`an unchecked slot is dropped everywhere if the WAL removes ${catalog} catalog rows that it needs`, async () => {
+    const { model } = await carriedUnchecked(({ b }) => Object.assign(b, { removedRows: [removal(database, 90)] }));
     assert.match(history(model), /dropped replication slot "cdc" .* because catalog rows .* have been removed/);
     assert.deepEqual([recorded(model), model.b.slots.has("cdc"), model.c.slots.has("cdc")], [[], false, false]);
   });
 }
 
 test("a slot that was created after the removal is kept, although it has a damaged slot's horizon", async () => {
-  const { model } = await carriedBeforeUpgrade(({ b }) => {
+  const { model } = await carriedUnchecked(({ b }) => {
     b.removedRows = [removal(5, 92, 95), removal(5, 89, 99)];
     b.put({ ...logicalSlot("fresh", 97), catalogXmin: 90 });
   });
@@ -104,7 +102,7 @@ test("a slot that was created after the removal is kept, although it has a damag
 });
 
 test("a damaged slot that is in use is reported and no longer carried", async () => {
-  const { model } = await carriedBeforeUpgrade(({ b }) => {
+  const { model } = await carriedUnchecked(({ b }) => {
     b.removedRows = [removal(5, 90)];
     b.put(logicalSlot("cdc", 90), { isActive: true });
   });
@@ -112,32 +110,25 @@ test("a damaged slot that is in use is reported and no longer carried", async ()
   assert.deepEqual(recorded(model), []);
 });
 
-test("an upgraded standby does not offer a damaged slot that the primary still records", async () => {
-  const { model } = await carriedBeforeUpgrade(({ c }) => Object.assign(c, { removedRows: [removal(5, 95)] }));
+test("a standby does not offer a damaged slot that the primary still records", async () => {
+  const { model } = await carriedUnchecked(({ c }) => Object.assign(c, { removedRows: [removal(5, 95)] }));
   assert.match(blocker(model.c), /catalog rows that the slot needs have been removed/);
   await model.promote(model.c);
   assert.equal(model.c.slots.has("cdc"), false);
   assert.match(history(model), /lost replication slot "cdc": catalog rows/);
 });
 
-test("a sound slot is marked as checked once all members and the primary's library are upgraded", async () => {
+test("a sound slot is marked as checked", async () => {
   const removedRows = [removal(5, 89), removal(6, 99)];
-  const { model, upgrade } = await carriedBeforeUpgrade(({ b }) =>
-    Object.assign(b, { removedRows, oldReaders: undefined }),
-  );
-  upgrade();
-  await model.synchronize();
-  assert.equal(model.cluster.state.slots?.isChecked, undefined);
-  model.b.oldReaders = [];
+  const { model, allowMark } = await carriedUnchecked(({ b }) => Object.assign(b, { removedRows }));
+  allowMark();
   model.b.put(logicalSlot("cdc", 91));
   await model.synchronize();
   assert.deepEqual([model.cluster.state.slots?.isChecked, recorded(model)], [true, ["cdc"]]);
 });
 
 test("a standby that cannot search its WAL blocks a switchover until the slot has passed the promotion", async () => {
-  const { model } = await carriedBeforeUpgrade(({ c }) =>
-    Object.assign(c, { removedRows: new Error("no pg_waldump") }),
-  );
+  const { model } = await carriedUnchecked(({ c }) => Object.assign(c, { removedRows: new Error("no pg_waldump") }));
   assert.match(blocker(model.c), /have not been checked yet: no pg_waldump/);
   const position = Math.max(...model.cluster.state.promotions.map(({ forkLsn }) => Number(parseLsn(forkLsn ?? "0/0"))));
   model.b.data = { ...model.b.data, position };
@@ -172,16 +163,6 @@ test("a large snapshot goes through the WAL once, and reaches the copies", async
   assert.equal(model.loggedSnapshots.size, 1);
   await model.promote(model.b);
   assert.equal(model.b.slots.get("cdc7")?.logical?.snapshot, largeSnapshot);
-});
-
-test("with a member on 0.3.0, large records are written rarely, and once more for a switchover", async () => {
-  const model = new Model();
-  keepOldMember(model);
-  const sizes = await entrySizes(model);
-  assert.equal(sizes.filter((size) => size > 64_000).length, 5);
-  await model.a.retention.beforeSwitchover();
-  await model.promote(model.b);
-  assert.equal(model.b.slots.get("cdc7")?.logical?.confirmedLsn, model.a.slots.get("cdc7")?.logical?.confirmedLsn);
 });
 
 test("a node whose WAL lacks the snapshot does not offer the slot", async () => {

@@ -17,13 +17,12 @@ class Primary {
   readonly peers = new GossipTable(1, nodeContext.leaseMs, this.clock.now);
   readonly readBarrier = { caughtUp: true };
   readonly sent: Successors[] = [];
-  takesSuccessors = true;
   seen: Partial<ServerObservation> | null = { inRecovery: false, flushLsn: "0/200" };
   readonly keeper = new SuccessorKeeper({
     ...nodeContext,
     clock: this.clock,
     state: () => this.cluster.state,
-    config: () => configOf({ takesSuccessors: this.takesSuccessors }),
+    config: () => configOf(),
     gossip: this.peers.gossip,
     gossipTable: this.peers,
     readBarrier: this.readBarrier,
@@ -89,7 +88,6 @@ test("the server keeps its last list unless it is the primary and its agent is u
   const cases: Record<string, (node: Primary) => unknown> = {
     "the server has not been observed": (node) => Object.assign(node, { seen: null }),
     "the server is in recovery": (node) => Object.assign(node, { seen: { inRecovery: true, flushLsn: null } }),
-    "the library is too old": (node) => Object.assign(node, { takesSuccessors: false }),
     "another node has been promoted": ({ cluster }) => cluster.failover(2, cluster.first, 3, "0/200"),
     "the agent is behind the Raft log": (node) => Object.assign(node.readBarrier, { caughtUp: false }),
     "the agent has only just started listening": (node) => node.peers.listening(),

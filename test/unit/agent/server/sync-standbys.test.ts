@@ -7,43 +7,16 @@ import type { ServerObservation } from "../../../../src/postgres/observation.js"
 import { formatSyncList } from "../../../../src/postgres/replication/sync-standbys.js";
 import { quorumCluster } from "../../control/fixtures.js";
 
-test("a delayed proof causes one WAL switch, which is repeated only if it failed", async () => {
-  const answers = [new Error("the connection was closed"), null];
-  let switches = 0;
-  const keeper = new SyncStandbys(
-    {
-      setSyncList: async () => undefined,
-      writeRecord: async () => "0/100",
-      isFlushedBy: async () => false,
-      switchWal: async () => {
-        switches += 1;
-        const error = answers.shift();
-        if (error instanceof Error) throw error;
-      },
-    },
-    systemClock,
-  );
-  const list = { members: [2, 3], acks: 1 };
-  const prove = () => keeper.prove(list, new AbortController().signal);
-  await assert.rejects(prove(), /was closed/);
-  assert.equal(await prove(), false);
-  assert.equal(await prove(), false);
-  assert.equal(switches, 2);
-});
-
 const oneOfTwo = { members: [2, 3], acks: 1 };
 
 /** A server with `list` in force, whose standbys flush nothing. Its clock advances only while it sleeps. */
 async function serverWith(list: SyncList) {
-  const seen = { nowMs: 0, switches: 0 };
+  const seen = { nowMs: 0 };
   const keeper = new SyncStandbys(
     {
       setSyncList: async () => undefined,
       writeRecord: async () => "0/100",
       isFlushedBy: async () => false,
-      switchWal: async () => {
-        seen.switches += 1;
-      },
     },
     {
       ...systemClock,
@@ -99,8 +72,8 @@ test("an operator's own list does not displace an empty one", async () => {
   assert.deepEqual(await knownAfter(empty, [observed("backup", 0), observed("backup", 0)]), empty);
 });
 
-test("an aborted proof ends at once, without a WAL switch", async () => {
+test("an aborted proof ends at once", async () => {
   const { keeper, seen } = await serverWith(oneOfTwo);
   assert.equal(await keeper.prove(oneOfTwo, AbortSignal.abort()), false);
-  assert.deepEqual(seen, { nowMs: 0, switches: 0 });
+  assert.deepEqual(seen, { nowMs: 0 });
 });

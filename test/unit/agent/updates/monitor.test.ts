@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { UpdateMonitor, type UpdateMonitorOptions } from "../../../../src/agent/updates/monitor.js";
-import { assumedSettings } from "../../../../src/control/config/agent-config.js";
 import { updateFinding } from "../../../../src/control/server/updates.js";
 import type { RestartPlan } from "../../../../src/control/state/operations/rolling-restart.js";
 import type { MemberView } from "../../../../src/control/view/node-view.js";
@@ -75,7 +74,6 @@ const cases: ReadonlyArray<[string, Case, string?]> = [
   ["only reports where Debian would not have restarted it", { update: unsuppressed }],
   ["only reports an update of pg_replica", { update: { programs: ["pg_replica"] } }],
   ["only reports an update of a library", { update: { programs: ["system"], files: ["libssl.so.3"] } }],
-  ["only reports if its library lacks the setting", { config: assumedSettings }],
   ["keeps running if it would not start again", { refused: ["preflight", "previewRestart"] }],
   ["restarts in place if its unlogged data cannot be measured", { refused: ["unloggedBytes"] }, "in place"],
   ["restarts in place if a standby is down", { c: { state: "unreachable" } }, "in place"],

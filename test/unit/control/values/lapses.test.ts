@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { assumedSettings } from "../../../../src/control/config/agent-config.js";
+import { witnessSettings } from "../../../../src/control/config/agent-config.js";
 import { checkAgentBlocks, checkLapses, checkLeaseWait } from "../../../../src/control/values/lapses.js";
 
 test("doctor warns of ten lapses within an hour, without blocking anything", () => {
@@ -16,7 +16,7 @@ test("doctor ignores occasional lapses, old ones, and a library that counts none
 test("doctor warns if clients stop waiting before the failover delay is over, unless the wait is turned off", () => {
   const warnings = (leaseWaitMs: number) => checkLeaseWait({ leaseWaitMs, failoverDelayMs: 30_000 }).length;
   assert.deepEqual([0, 10_000, 30_000].map(warnings), [0, 1, 0]);
-  assert.deepEqual(checkLeaseWait(assumedSettings), []);
+  assert.deepEqual(checkLeaseWait(witnessSettings), []);
 });
 
 test("doctor warns once the agent's own work has stalled it for more than half the lease", () => {

@@ -7,7 +7,7 @@ import {
   type PledgeStage,
 } from "../../../../src/postgres/replication/pledge-proof.js";
 
-const rules = { generation: 7, retrySleepMs: 100, parkedWaitEvent: "Parked" };
+const rules = { generation: 7, parkedWaitEvent: "Parked" };
 const parked: PledgeObservation = {
   startupGeneration: 7,
   configurationCleared: true,
@@ -15,14 +15,14 @@ const parked: PledgeObservation = {
   startupWaitEvent: "Parked",
   replayedAllReceived: true,
 };
-const run = (polls: readonly PledgeObservation[], stepMs = 1) => {
+const run = (polls: readonly PledgeObservation[]) => {
   let stage: PledgeStage = { kind: "ending" };
   let wakes = 0;
-  polls.forEach((observed, index) => {
-    const step: { stage: PledgeStage; wake: boolean } = nextPledgeStage(stage, observed, rules, index * stepMs);
+  for (const observed of polls) {
+    const step: { stage: PledgeStage; wake: boolean } = nextPledgeStage(stage, observed, rules);
     stage = step.stage;
     if (step.wake) wakes += 1;
-  });
+  }
   return { kind: (stage as PledgeStage).kind, wakes };
 };
 
@@ -50,12 +50,6 @@ describe("proof of the pledge", () => {
       wakes: 1,
     });
     assert.deepEqual(run([parked, tail, { ...tail, startupGeneration: 8 }]), { kind: "proven", wakes: 1 });
-  });
-
-  it("without acknowledgements waits longer than a sleep can last", () => {
-    const tail = { ...parked, startupGeneration: null, replayedAllReceived: false };
-    assert.equal(run([tail, tail, tail], 50).kind, "woken");
-    assert.equal(run([tail, tail, tail, tail, tail, tail, tail], 50).kind, "proven");
   });
 
   it("says what is missing", () => {
