@@ -383,6 +383,8 @@ agent_message_config(const char *marker_key)
 		json_append_number(&json, "maximumLagTimeMs", pg_replica_maximum_lag_time_ms);
 	json_append_number(&json, "walSpaceReserve", (int64) pg_replica_wal_space_reserve_mb * 1024 * 1024);
 	json_append_number(&json, "connectionWaitMs", pg_replica_connection_wait_ms);
+	/* The agent of 0.9.0 needs this after a downgrade. */
+	json_append_flag(&json, "takesSuccessors", true);
 	for (const PgReplicaShellHook *hook = pg_replica_shell_hooks; hook->field != NULL; hook++)
 		json_append_text(&json, hook->field, hook->command);
 	json_append_number(&json, "drainTimeoutMs", pg_replica_drain_timeout_ms);

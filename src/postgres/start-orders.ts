@@ -7,7 +7,7 @@ export interface RejoinIntent {
   readonly source: { readonly node: string; readonly dsn: string };
   /** Other members to try if the cluster has failed over and `source` is no longer the primary. */
   readonly candidates?: ReadonlyArray<{ readonly node: string; readonly dsn: string }>;
-  /** A restart has `unpromotedOn`. Before 0.7.0 it was written as a rewind with that field, which has the same effect. */
+  /** A restart has `unpromotedOn`. A rewind with that field has the same effect. */
   readonly method: "restart" | "rewind" | "rebuild";
   /** True if the source's markers are another cluster's. A standby can then be the source of a re-clone. */
   readonly inStandbyCluster?: boolean;
@@ -25,7 +25,7 @@ export interface RejoinIntent {
   readonly nearby?: readonly string[];
   /** The standbys that have or may have a recorded difference, which are cloned only if `cloneSource` names them. */
   readonly suspects?: readonly string[];
-  /** This field and the next are passed to the clone command. Version 0.1.0 wrote neither. */
+  /** This field and the next are passed to the clone command. */
   readonly node?: string;
   readonly clusterId?: string;
   readonly why: string;

@@ -12,7 +12,6 @@ import { batchHeaderBytes, type Chain, encodeBatch, encodeSeal } from "./batch-c
 import { type Disk, type DiskFile, realDisk, replaceFile, temporaryPath, writeFileAtomically } from "./disk.js";
 import { attempt, ioError, misuse, StorageError } from "./errors.js";
 import { LogState, onlyCommitChanged } from "./log-state.js";
-import { migrateSecrets } from "./older-releases.js";
 import { encodeFirstBatch, type Recovered, recoverState, type StatePaths } from "./recovery.js";
 import { secretsDirectory } from "./secrets.js";
 import { encodeSnapshot } from "./snapshot-file.js";
@@ -50,7 +49,6 @@ export async function openRaftStorage(
   const paths = statePaths(dir);
   await prepareDirectory(dir, [], disk);
   await prepareDirectory(dirname(paths.log), [paths.log, paths.snapshot], disk);
-  await migrateSecrets(dir, disk);
   const recovered = recoverState(paths, {
     snapshot: await attempt(paths.snapshot, "reading", () => disk.read(paths.snapshot)),
     log: await attempt(paths.log, "reading", () => disk.read(paths.log)),

@@ -2,8 +2,8 @@ export { writeFileAtomically } from "./disk.js";
 export { isFullDisk, StorageError } from "./errors.js";
 export { openRaftStorage, statePaths } from "./file-storage.js";
 export { checkMeta, describeCopy, formatStateDir, readMeta, refuseCopy, writeMeta } from "./meta.js";
+export { migrateLocked, migrateNode } from "./migration/migrate.js";
 export { emptyNodeState, readNodeState, writeNodeState } from "./node-state.js";
-export { migrateSecrets } from "./older-releases.js";
 export {
   finishRefounding,
   isHalfRefounded,

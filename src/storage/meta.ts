@@ -144,7 +144,7 @@ async function storeMeta(dir: string, meta: Meta, home = dir): Promise<void> {
  * Identifies the directory that `meta` was written for, by inode and birth time in nanoseconds ("" if unknown). It is
  * stored alongside {@link Meta}.
  */
-const placeSchema = v.object({ directory: v.optional(v.string(), ""), born: v.optional(v.string(), "") });
+const placeSchema = v.object({ directory: v.string(), born: v.string() });
 type Place = v.InferOutput<typeof placeSchema>;
 
 /**
@@ -168,8 +168,8 @@ export async function refuseCopy(dir: string): Promise<void> {
 /** Returns how the directory differs from the one that `meta` was written for, or null if it is that one. */
 export async function describeCopy(dir: string): Promise<string | null> {
   const place = v.safeParse(placeSchema, await readCheckedJson(metaPath(dir)));
-  // The file does not exist yet, or predates these fields.
-  if (!place.success || place.output.directory === "") return null;
+  // The file does not exist yet.
+  if (!place.success) return null;
   const made = place.output;
   const found = await placeOf(dir);
   const differs = (key: keyof Place) => made[key] !== "" && found[key] !== "" && made[key] !== found[key];

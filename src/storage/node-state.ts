@@ -15,10 +15,9 @@ const nodeStateSchema = v.object({
   pledge: tokenText,
   pointedAt: tokenText,
   promotedUnder: tokenText,
-  promotedIn: v.optional(v.string(), ""),
-  // Not written by the first release candidates.
-  rejoin: v.optional(tokenText, "0.0"),
-  newestTimeline: v.optional(v.pipe(v.number(), v.integer()), 1),
+  promotedIn: v.string(),
+  rejoin: tokenText,
+  newestTimeline: v.pipe(v.number(), v.integer()),
   suspicion: v.optional(
     v.variant("cause", [
       v.object({ cause: v.literal("pages"), source: v.string() }),

@@ -4,6 +4,7 @@
  */
 import { existsSync, readdirSync } from "node:fs";
 import { basename } from "node:path";
+import { formerEntries } from "./migration/changes.js";
 import { formerStateName } from "./secrets.js";
 
 const inEveryDirectory: ReadonlySet<string> = new Set([
@@ -34,12 +35,7 @@ const inEveryDirectory: ReadonlySet<string> = new Set([
   "tablespaces.json",
   "unflushed-commits",
   "relaxed-commits",
-  // Only older releases have written these.
-  "clone.phase",
-  "proxy-keys",
-  "raft-log",
-  "snapshot",
-  "upstream.json",
+  ...formerEntries,
 ]);
 
 /** The last prefix is that of a witness's socket. */

@@ -183,6 +183,7 @@ export class AgentHost extends Server<HostCluster> {
     }));
     this.config = {
       ...witnessSettings,
+      hasDefaultLagSize: false,
       nodeId: name,
       kind,
       tags,

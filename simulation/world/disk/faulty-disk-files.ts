@@ -73,7 +73,7 @@ export class FaultyDiskFiles implements Disk {
   }
 
   async exists(path: string): Promise<boolean> {
-    return this.#names.has(path);
+    return this.#names.has(path) || this.paths.some((name) => name.startsWith(`${path}/`));
   }
 
   async create(path: string, _mode: number): Promise<DiskFile> {

@@ -73,7 +73,7 @@ async function hasLeft(last: Location, host: string): Promise<boolean> {
 }
 
 /**
- * Releases before 0.6.0 kept no record, but `setup` accepted only an IP address that the machine had. An operator may have
+ * For a node whose record is missing or damaged. `setup` accepts only an IP address that the machine has. An operator may have
  * replaced it with that of a NAT gateway since, so only another address on the machine's own subnet counts.
  */
 function isSetUpElsewhere(host: string): boolean {

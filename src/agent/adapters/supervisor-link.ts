@@ -50,6 +50,8 @@ export const configSchema = v.object({
   advertiseDsn: v.string(),
   replicationUser: v.string(),
   connectionWaitMs: v.number(),
+  /** Only the agent of 0.9.0 acts on this. */
+  takesSuccessors: v.exactOptional(v.boolean()),
   drainTimeoutMs: v.number(),
   prePromoteTimeoutMs: v.exactOptional(v.number()),
   unresponsiveTimeoutMs: v.number(),

@@ -7,7 +7,6 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { splitAddress } from "../../control/diagnosis/view.js";
-import { AgentError } from "../errors.js";
 import { describeError } from "../../control/errors.js";
 import { createServerConfiguration } from "../../postgres/cluster-config/server-configuration.js";
 import { hasCrashed, pollControlFile } from "../../postgres/formats/control-file.js";
@@ -41,6 +40,7 @@ import type {
   Postmaster,
   RunStepTask,
 } from "../environment.js";
+import { AgentError } from "../errors.js";
 import type { Link } from "../link.js";
 import type { Args } from "../requests/context.js";
 import { Containment } from "../runtime/containment.js";

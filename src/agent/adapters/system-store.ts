@@ -23,7 +23,7 @@ export function systemStore(config: AgentConfig, onCall?: OnCall): StateStore {
       await refuseOtherMachine(config);
       const lock = await storage.lockStateDir(stateDir, waitMs, onCall);
       await refuseSuperseded(stateDir, server.pgdata);
-      await storage.migrateSecrets(stateDir);
+      await storage.migrateLocked({ stateDir, pgdata: server.pgdata, configFile: server.configFile });
       return lock;
     },
     markSuperseded: (why) => storage.writeSuperseded(stateDir, why),

@@ -14,6 +14,7 @@ import { isMountPoint } from "../../postgres/volumes/mounts.js";
 import { removeTreeSync } from "../../storage/deletion.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { lockStateDir, readMeta } from "../../storage/index.js";
+import { migrateNode } from "../../storage/migration/migrate.js";
 import { isNotedAsRemoved, setMemberAside } from "../../storage/removal.js";
 import { readCredentials } from "../client/credentials.js";
 import { CliError } from "../errors.js";
@@ -47,6 +48,7 @@ export async function runContainerNode(args: readonly string[], scriptRunner: st
   const container = readContainer(process.env, findNodeBindir(process.env.PGDATA ?? "", undefined));
   const { pgdata, port } = container.plan;
   requireOwnDirectory(pgdata);
+  await migrateNode({ stateDir: join(pgdata, "pg_replica") });
   writeArguments(await formatArguments(args, port));
   if (!isRestoring(pgdata)) discardUnfinished(pgdata, terminal);
   if (!existsSync(progressFile(pgdata))) await settleDataVolume(container, terminal);

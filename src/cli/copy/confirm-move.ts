@@ -1,11 +1,12 @@
 /** `confirm-move`: lets a node keep its identity after its files were copied to another disk or machine. */
 
 import { existsSync, statSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { resolve } from "node:path";
 import { advertisedHost, findCopy, locate } from "../../agent/adapters/location.js";
 import { lastConfigFile, readStateDirectory } from "../../postgres/config/settings.js";
 import { describeCopy, lockStateDir, readMeta, statePaths, writeMeta } from "../../storage/index.js";
 import { detachingFile, readLocation, writeLocation } from "../../storage/location.js";
+import { migrateNode } from "../../storage/migration/migrate.js";
 import { requireDirectory } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { findNodeBindir } from "../node/bindir.js";
@@ -41,9 +42,9 @@ export async function runConfirmMove(flags: ConfirmMoveFlags, terminal: Terminal
     terminal.print(`node ${nodeName} can already use "${stateDir}"`);
     return;
   }
+  await migrateNode({ stateDir });
   const { log } = statePaths(stateDir);
-  // The second place is that of releases up to 0.4.0.
-  if (![log, join(stateDir, "raft-log")].some(existsSync)) {
+  if (!existsSync(log)) {
     const hint =
       "Copy the whole state directory. A base backup cannot take a member's place; it must join as a new one.";
     throw new CliError("no-node", `the copy of node ${nodeName} is incomplete: "${log}" is missing`, hint);

@@ -109,10 +109,6 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "Enough workers, slots and WAL senders remain beside those of pg_replica.",
   ],
   restart: ["operating/restarts.md", "Libraries, programs, directories, TLS files and memory settings allow a start."],
-  revocation: [
-    "setup/adopt.md#who-may-connect",
-    "Adoption has not turned off a certificate revocation list that is still needed.",
-  ],
   settings: [
     "operating/parameters.md",
     "No setting, such as `fsync = off`, endangers the data, replication or a promotion.",
@@ -158,7 +154,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "operating/troubleshooting.md#no-node-accepts-writes",
     "The cluster is not blocked, as when commits wait for standbys.",
   ],
-  workers: ["reference/server-configuration.md#what-pg_replica-uses", "The agent has its background workers."],
+  workers: ["reference/server-configuration.md#what-pg_replica-uses", "An agent of 0.9.0 has its background workers."],
 };
 
 export const checks: ReadonlyMap<string, Description> = new Map(Object.entries(descriptions));

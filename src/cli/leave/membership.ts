@@ -15,6 +15,7 @@ import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { holdFile } from "../../postgres/start-orders.js";
 import { removeFileDurably } from "../../storage/durable-file.js";
 import { lockStateDir, readMeta, readSuperseded } from "../../storage/index.js";
+import { migrateNode } from "../../storage/migration/migrate.js";
 import { isNotedAsRemoved } from "../../storage/removal.js";
 import { type AgentClient, findAgent, readInformedView } from "../client/agent-client.js";
 import { dryRun } from "../client/preflight.js";
@@ -115,6 +116,7 @@ export async function requireUsableData(node: LocalNode): Promise<void> {
   const { pgdata, stateDir } = node;
   const copy = await findCopy(node).catch(() => null);
   if (copy !== null) throw new CliError("not-ready", copy.problem, copy.fix);
+  await migrateNode(node);
   if (holdsServer(pgdata) && readJournal(stateDir) === null && !existsSync(join(stateDir, holdFile))) return;
   throw noUsableData(pgdata);
 }

@@ -19,6 +19,7 @@ import {
   formerStateName,
   isHalfRefounded,
   lockStateDir,
+  migrateLocked,
   openRaftStorage,
   type RefoundStep,
   readMeta,
@@ -192,6 +193,7 @@ function refuseHalfRejoined(stateDir: string): void {
 
 /** Applies the whole log, committed or not, because the other nodes may have acted on it. */
 export async function readState(stateDir: string): Promise<{ initial: PersistentState; state: ControlState }> {
+  await migrateLocked({ stateDir });
   const storage = await openRaftStorage(stateDir);
   const { initial } = storage;
   await storage.close();

@@ -16,6 +16,7 @@ import { readControlFile } from "../../postgres/formats/control-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import type { CloneCommand } from "../../postgres/prepare/clone-command.js";
 import { isHalfClone } from "../../postgres/prepare/journal.js";
+import { migrateNode } from "../../storage/migration/migrate.js";
 import { splitHostPort } from "../client/address.js";
 import { findAgent, type TargetOptions } from "../client/agent-client.js";
 import { isMissingFile, readCredentials } from "../client/credentials.js";
@@ -115,6 +116,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
   requireReachable(asked);
   const { clone, requireRoomToClone } = await import("../../postgres/bootstrap/clone.js");
   // An interrupted clone is resumed.
+  await migrateNode({ stateDir: join(asked.pgdata, "pg_replica") });
   const isAdoption = !isHalfClone(asked.pgdata) && holdsServer(asked.pgdata);
   if (!isHalfClone(asked.pgdata) && !isAdoption) await requireEmpty(asked);
   const info = await askCluster(asked);

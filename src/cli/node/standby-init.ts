@@ -17,6 +17,7 @@ import { upstreamDsn, upstreamFile, upstreamProblem } from "../../postgres/stand
 import { dropSlot, inspectServer, keepSlot } from "../../postgres/standby-cluster/remote.js";
 import { realDisk } from "../../storage/disk.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
+import { migrateNode } from "../../storage/migration/migrate.js";
 import { CliError, exitCodes } from "../errors.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
@@ -51,6 +52,7 @@ export async function initStandbyCluster(
   const { pgdata, cloneCommand } = flags;
   const major = await serverMajor(bindir);
   const upstream = readUpstream(flags, major);
+  await migrateNode({ stateDir: join(pgdata, "pg_replica") });
   const isCloned = flags.afterClone !== undefined && holdsServer(pgdata) && !isHalfClone(pgdata);
   if (!isCloned && !isHalfClone(pgdata)) await requireEmpty(flags);
   await requireUnusedState(flags);

@@ -42,6 +42,7 @@ import { recordTablespaces } from "../../postgres/volumes/records.js";
 import { timelinesInArchive } from "../../postgres/wal/chosen-timeline.js";
 import { errorCode } from "../../storage/errors.js";
 import { describeCopy, refuseCopy } from "../../storage/meta.js";
+import { migrateNode } from "../../storage/migration/migrate.js";
 import { CliError, describeError, exitCodes } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import { configuredBindir, findBindir, findNodeBindir } from "../node/bindir.js";
@@ -127,6 +128,8 @@ class Preparation implements Record<StartStep, () => unknown> {
     this.#isEmptied = false;
     const configFile = this.flags.configFile ?? startConfigFile(this.#pgdata) ?? join(this.#pgdata, "postgresql.conf");
     await waitWhileCopy({ pgdata: this.#pgdata, stateDir: this.#stateDir, configFile }, this.terminal);
+    // Only `configure` finds the state directory for certain, and a swap's journal must not go to another.
+    await migrateNode({ stateDir: this.#stateDir, configFile });
     try {
       this.#findBindir();
     } catch (error) {
@@ -151,6 +154,7 @@ class Preparation implements Record<StartStep, () => unknown> {
     const settings = await this.#voteIfFails(() => readSettings(flags, configured));
     this.#settings = settings;
     this.#stateDir = settings.stateDir ?? this.#stateDir;
+    if (configured !== null) await migrateNode({ stateDir: this.#stateDir, pgdata });
   }
 
   hold(): Promise<void> {

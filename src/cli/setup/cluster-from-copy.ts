@@ -22,6 +22,7 @@ import { runSingleUserSql } from "../../postgres/server/tools.js";
 import { markDurably, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { describeCopy, lockStateDir, readMeta } from "../../storage/index.js";
 import { detachingFile } from "../../storage/location.js";
+import { migrateNode } from "../../storage/migration/migrate.js";
 import { CliError } from "../errors.js";
 import { deleteState } from "../node/delete-state.js";
 import { holdsServer } from "../node/preconditions.js";
@@ -43,6 +44,7 @@ const hasGeneratedCredentials = (node: LocalNode) =>
 /** @throws CliError */
 export async function requireUsableCopy(node: LocalNode): Promise<void> {
   const { pgdata, stateDir, configFile, settings } = node;
+  await migrateNode(node);
   if (!holdsServer(pgdata) || isHeld(stateDir) || readJournal(stateDir) !== null) {
     const message = `"${pgdata}" has no complete database: it was copied during a rejoin, restore or upgrade`;
     throw new CliError("half-rejoined", message, "Use the copy of another node.");

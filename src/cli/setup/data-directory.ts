@@ -15,6 +15,7 @@ import { lostWithState } from "../../postgres/prepare/consent.js";
 import { isHalfClone } from "../../postgres/prepare/journal.js";
 import { removeTreeSync } from "../../storage/deletion.js";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
+import { migrateNode } from "../../storage/migration/migrate.js";
 import { findAgent, readView } from "../client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../errors.js";
 import { runInit } from "../node/init.js";
@@ -123,6 +124,7 @@ async function joinCluster(
   const { pgdata } = plan;
   const main = join(pgdata, "postgresql.conf");
   const afterClone = () => completeClone(plan, inherited, terminal);
+  await migrateNode({ stateDir: join(pgdata, "pg_replica") });
   if (holdsServer(pgdata) && !isHalfClone(pgdata)) {
     // An earlier run finished the clone. join adopts it, and expects it to have a configuration and its own port.
     await afterClone();

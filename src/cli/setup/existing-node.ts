@@ -12,6 +12,7 @@ import { readJournal } from "../../postgres/prepare/journal.js";
 import { isHeld } from "../../postgres/prepare/state.js";
 import { describeCopy } from "../../storage/index.js";
 import { readTextSync } from "../../storage/limited-read.js";
+import { migrateNode } from "../../storage/migration/migrate.js";
 import { sha256, type TokenContents } from "../../transport/join-token.js";
 import { coversHost } from "../../transport/pki.js";
 import { findAgent, findLastError, readView, type TargetOptions } from "../client/agent-client.js";
@@ -156,6 +157,7 @@ async function requireRestartable(run: Run, node: LocalNode, edits: Edits, isRem
   const { isWitness, pgdata, stateDir } = node;
   if (!service.isActive() && (await isRunning(node)))
     throw new CliError("running", `node "${plan.nodeId}" is running outside its service`, "Stop it first.");
+  if (isRemoved) await migrateNode(node);
   if (isRemoved && !isWitness && (dataMajor(pgdata) === null || isHeld(stateDir) || readJournal(stateDir) !== null))
     throw mustClone(run, "a rejoin, restore or upgrade is unfinished");
   const { "pg_replica.peers": peers, "pg_replica.advertise_dsn": advertiseDsn = node.advertiseDsn } = edits;

@@ -49,7 +49,6 @@ export type CheckName =
   | "replay"
   | "resources"
   | "restart"
-  | "revocation"
   | "settings"
   | "shutdown"
   | "slots"

@@ -11,7 +11,7 @@ import { memoryLimit } from "../os/memory.js";
 import { runProgram } from "../os/system.js";
 import { checkDebianFiles } from "./debian.js";
 import { checkHooks } from "./hooks.js";
-import { checkRevocationLists, checkServerTls } from "./server-tls.js";
+import { checkServerTls } from "./server-tls.js";
 import { checkStaleIndexes } from "./stale-indexes.js";
 import * as startup from "./startup.js";
 import { checkConfigurationSyntax, checkExtensionSettings, checkHba, checkIdent, readAuthFile } from "./syntax.js";
@@ -67,7 +67,6 @@ export class LocalChecks {
       ["restart", () => startup.checkListenAddresses(values)],
       ["restart", () => startup.checkMemory(values)],
       ["restart", () => checkServerTls(installation, values)],
-      ["revocation", () => checkRevocationLists(installation, settings)],
       ["memory", async () => checkMemoryLimit(values, memoryLimit())],
       ["debian", () => checkDebianFiles(installation)],
       ["indexes", () => checkStaleIndexes(installation.pgdata)],

@@ -1,9 +1,8 @@
 /** Checks the server's own TLS files. A reload ignores unusable files, but a start fails on them. */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { stat } from "node:fs/promises";
-import { dirname, join, resolve } from "node:path";
-import { type Finding, reloadBlocker, warning } from "../../control/values/findings.js";
-import { isOwnAuthority, parseCertificates } from "../../storage/certificates.js";
+import { resolve } from "node:path";
+import { type Finding, reloadBlocker } from "../../control/values/findings.js";
 import { readText } from "../../storage/limited-read.js";
 import type { Installation, StartSettings } from "../config/start-settings.js";
 import { pathProblem } from "../os/system.js";
@@ -54,28 +53,6 @@ export async function checkServerTls({ pgdata }: Installation, values: StartSett
   if (key !== null)
     return certificate.checkPrivateKey(key) ? [] : [blocker("ssl_key_file", "does not match the certificate")];
   return values.get("ssl_passphrase_command") ? [] : [blocker("ssl_key_file", "is not an unencrypted PEM private key")];
-}
-
-/** Before 0.7.0, adoption turned the lists off in pg_replica.conf, even if the server went on trusting their CA. */
-export async function checkRevocationLists(
-  { pgdata, configFile }: Installation,
-  { values, locations }: StartSettings,
-): Promise<Finding[]> {
-  const own = join(dirname(configFile), "pg_replica.conf");
-  const emptied = revocationSettings.filter((name) => values.get(name) === "" && locations.get(name)?.includes(own));
-  const caFile = values.get("ssl_ca_file");
-  const hasList = revocationSettings.some((name) => values.get(name));
-  if (emptied.length === 0 || hasList || !caFile || !isOn(values, "ssl")) return [];
-  const authorities = await parseFile(resolve(pgdata, caFile), parseCertificates);
-  if (authorities === null || authorities.every(isOwnAuthority)) return [];
-  return emptied.map((name) =>
-    warning(
-      "revocation",
-      name,
-      `"${own}" empties ${name}, so the server accepts revoked certificates`,
-      `Put a current list for each CA in ssl_ca_file on every node, and run "pg_replica config set ${name}=PATH". To do without, remove ${name} from all of this node's configuration files.`,
-    ),
-  );
 }
 
 async function isPrivate(path: string, pgdata: string): Promise<boolean> {

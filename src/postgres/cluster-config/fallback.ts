@@ -8,7 +8,6 @@
 import { dirname, join } from "node:path";
 import * as v from "valibot";
 import { selectsCredentials, withCurrentCredentials } from "../../control/config/credentials.js";
-import { absentIsNull, realDisk } from "../../storage/disk.js";
 import { readBytes, writeBytes } from "../config/files.js";
 import { type Parameters, parameterFile, renderParameters } from "../config/render.js";
 import { toRaw } from "../formats/config-file.js";
@@ -18,8 +17,6 @@ import { toRaw } from "../formats/config-file.js";
  * of base backups, since it has values that were removed.
  */
 const startRecordName = "pgsql_tmp.pg_replica.state";
-/** Its name up to release 0.4.0. */
-const formerName = "pg_replica.cluster.state";
 
 const parameters = v.record(v.string(), v.string());
 const recordSchema = v.object({
@@ -100,8 +97,6 @@ export class StartFallback {
 
   /** A damaged record counts as missing, and the next installation replaces it. */
   async #read(): Promise<StartRecord | null> {
-    const former = join(dirname(this.#path), formerName);
-    if (await realDisk.exists(former)) await absentIsNull(realDisk.rename(former, this.#path));
     const text = Buffer.from(await readBytes(this.#path), "latin1").toString();
     const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), recordSchema), text);
     return parsed.success ? parsed.output : null;

@@ -28,7 +28,6 @@ import { serversIn } from "../os/processes.js";
 import { PrepareError } from "../prepare/errors.js";
 import { installData } from "../prepare/install.js";
 import { readJournal, removeJournal, writeJournal } from "../prepare/journal.js";
-import { readOlderSwap } from "../prepare/older-releases.js";
 import { dataDirectoriesOf, settleVolume } from "../prepare/spaces.js";
 import { dropRejoin, readLayout } from "../prepare/state.js";
 import { readStateFile } from "../prepare/state-file.js";
@@ -52,7 +51,7 @@ export interface SwapOptions {
  */
 export async function swapData({ pgdata, stateDir, endLsn }: SwapOptions, step: Step = () => {}): Promise<boolean> {
   const journal = readJournal(stateDir);
-  let swap = journal?.kind === "swap" ? journal : readOlderSwap(pgdata);
+  let swap = journal?.kind === "swap" ? { phase: journal.phase, layout: journal.layout } : null;
   if (swap === null) {
     if (existsSync(swapFile(pgdata))) return true;
     if ((await cleanShutdownLsn(stagingDirectory(pgdata))) !== endLsn) return false;
@@ -82,8 +81,7 @@ export async function swapData({ pgdata, stateDir, endLsn }: SwapOptions, step: 
   enter("move-in");
   forgetTablespaceRecords(stateDir);
   install(pgdata, layout, names, step);
-  // Include the phase, without which release 0.4.0 could not delete the replaced data after a downgrade.
-  replaceFileDurably(swapFile(pgdata), `${JSON.stringify({ phase: "done", layout })}\n`);
+  replaceFileDurably(swapFile(pgdata), `${JSON.stringify({ layout })}\n`);
   step("noted");
   removeJournal(stateDir);
   step("done");

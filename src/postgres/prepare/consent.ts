@@ -15,7 +15,7 @@ import { dataDirectoriesOf } from "./spaces.js";
 
 /**
  * `RejoinIntent.why` of the only re-clone that neither an operator nor the node's agent has requested.
- * Release 0.6.0 stored these words in rejoin.json, with no field for the same fact, so they must not change.
+ * These words are stored in rejoin.json, and no other field has this fact, so they must not change.
  */
 export const emptiedReason = "the data directory was emptied";
 

@@ -9,7 +9,6 @@ export class PrepareError extends Error {
       | "PREPARE_LOCKED"
       | "PREPARE_SERVER_RUNNING"
       | "PREPARE_BAD_INTENT"
-      | "CLONE_DAMAGED_PHASE"
       | "PREPARE_BAD_PHASE"
       | "PREPARE_SOURCE_NOT_READY"
       | "PREPARE_CLONE_PENDING"

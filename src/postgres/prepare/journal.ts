@@ -8,7 +8,6 @@ import * as v from "valibot";
 import { removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import type { Step } from "../directory/entries.js";
 import { layoutSchema } from "../directory/layout.js";
-import { readOlderClone, removeOlderClone } from "./older-releases.js";
 import { readStateFile } from "./state-file.js";
 
 /**
@@ -22,8 +21,7 @@ const format = v.literal(1);
 
 const rejoinSchema = v.object({
   format,
-  /** Absent up to release 0.4.0. */
-  kind: v.optional(v.literal("rejoin"), "rejoin"),
+  kind: v.literal("rejoin"),
   phase: v.picklist(["recover", "move-out", "ready", "rewind", "apply", "rebuild", "move-in"]),
   /** The directory that `move-in` takes the entries from. */
   from: v.nullable(v.picklist(["staging", "staging.new"])),
@@ -50,9 +48,7 @@ export function journalPath(stateDir: string): string {
 
 /** Returns null if the data is not being replaced. @throws PrepareError if the file is invalid */
 export function readJournal(stateDir: string): Journal | null {
-  const journal = readStateFile(journalPath(stateDir), journalSchema, "PREPARE_BAD_PHASE");
-  const phase = journal === null ? readOlderClone(stateDir) : null;
-  return phase === null ? journal : { format: 1, kind: "clone", phase };
+  return readStateFile(journalPath(stateDir), journalSchema, "PREPARE_BAD_PHASE");
 }
 
 export function writeJournal(stateDir: string, journal: Journal, step?: Step): void {
@@ -61,8 +57,6 @@ export function writeJournal(stateDir: string, journal: Journal, step?: Step): v
 }
 
 export function removeJournal(stateDir: string): void {
-  // Remove an older release's record first. Left without the journal, its earlier phase would count again.
-  removeOlderClone(stateDir);
   removeFileDurably(journalPath(stateDir));
 }
 

@@ -23,9 +23,8 @@ export function failedStartAgoMs(pgdata: string, stateDir: string): number | nul
 
 /** The number of starts in a row that have failed. */
 export function failedStarts(pgdata: string, stateDir: string): number {
-  // Up to 0.7.0, the note has no count.
-  const [noted, starts = 1] = readFileIfThere(join(stateDir, noteFile))?.split(" ") ?? [];
-  return noted === stamp(pgdata) && !isServerRunning(pgdata) ? Number(starts) : 0;
+  const [noted, starts] = readFileIfThere(join(stateDir, noteFile))?.split(" ") ?? [];
+  return noted === stamp(pgdata) && !isServerRunning(pgdata) ? Number(starts) || 0 : 0;
 }
 
 function stamp(pgdata: string): string {

@@ -122,7 +122,7 @@ const rewindSchema = v.object({
   sizes: v.record(v.string(), v.number()),
 });
 
-/** What is needed to repeat an interrupted rewind. Version 0.1.0 wrote none. */
+/** What is needed to repeat an interrupted rewind. Without it, the rejoin becomes a re-clone. */
 export type RewindRecord = v.InferOutput<typeof rewindSchema>;
 
 export function hasRewindRecord(stateDir: string): boolean {

@@ -66,6 +66,7 @@ describe("supervisor: the protocol on fd 3", () => {
       hasDefaultLagSize: true,
       walSpaceReserve: 64 * 1024 * 1024,
       connectionWaitMs: 1000,
+      takesSuccessors: true,
       onRoleChange: "",
       prePromote: "",
       prePromoteTimeoutMs: 30_000,

@@ -9,7 +9,6 @@ import type { SlotAccess } from "../../../src/postgres/retention/slot-access-typ
 import type { LocalServer } from "../../../src/postgres/types.js";
 import { storedSlots } from "../../../src/postgres/wal/room-to-start.js";
 import { waitFor } from "../../harness/wait.js";
-import { sessionEnded } from "../../support/expected-errors.js";
 import { withLibrary } from "./library.js";
 import { type ControlledServer, ServerGroup } from "./servers.js";
 

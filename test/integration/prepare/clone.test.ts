@@ -153,7 +153,7 @@ describe("clone", () => {
     const links = join(pgdata, "pg_replica", "staging", "pg_tblspc");
     mkdirSync(links, { recursive: true });
     symlinkSync(space.path, join(links, "16384"));
-    writeFileSync(join(pgdata, "pg_replica", "clone.phase"), "copy\n");
+    writeFileSync(join(pgdata, "pg_replica", "rejoin.phase"), '{"format":1,"kind":"clone","phase":"copy"}');
     await assert.rejects(resume(), /the copy has begun/);
     space.resize(60);
     await a.query("DROP TABLE spaced");

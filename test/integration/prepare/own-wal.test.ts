@@ -114,7 +114,11 @@ test("a new primary retains the last common checkpoint for a member that has rem
     withConnection(b.dsn, {}, (client) => {
       const query: Statements["query"] = async (text, values = []) => (await client.query(text, [...values])).rows;
       const sql: Session = { query, run: (task) => task({ query }) };
-      return maintainSlots({ sql, askWorker: () => assert.fail("no slot has a horizon") }, { token: { term: 2, index }, members: [{ id: 1, confirmedLsn }] }, () => {});
+      return maintainSlots(
+        { sql, askWorker: () => assert.fail("no slot has a horizon") },
+        { token: { term: 2, index }, members: [{ id: 1, confirmedLsn }] },
+        () => {},
+      );
     });
   await a.query("CHECKPOINT");
   const [common] = await writeSegments(a, 2);

@@ -81,19 +81,13 @@ withMachines("operating a cluster created by setup", () => {
     await expectRoute(5000, a);
   });
 
-  test("the data nodes' certificates name the loopback address, and an older one is renewed", async () => {
+  test("the data nodes' certificates name the loopback address", async () => {
     const login = (host: string) =>
       askAddress(
         `postgresql://app@${host}/postgres?hostaddr=${b.address}&sslmode=verify-full&sslrootcert=${files}/ca.crt`,
       );
     const files = "/var/lib/pg_replica";
     for (const host of ["127.0.0.1", "localhost", "[::1]"]) await b.run(login(host));
-    await b.run(`cd ${files}
-      openssl req -x509 -key node.key -CA ca.crt -CAkey ca.key -subj /CN=b -days 365 -out node.crt \\
-        -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:b,DNS:${b.address},IP:${b.address}
-      kill -HUP $(cat /run/pg_replica.pid)`);
-    await b.waitForCommand("cat /var/log/pg_replica.log", /renewed this node's certificate/);
-    await b.waitForCommand(login("127.0.0.1"));
   });
 
   test("a pooled address in session mode follows a switchover", needs("pgbouncer"), async () => {

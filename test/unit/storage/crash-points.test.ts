@@ -8,7 +8,7 @@ import { it } from "node:test";
 import { Random } from "../../../simulation/engine/random.js";
 import { crashImages, FaultyDiskFiles } from "../../../simulation/world/disk/faulty-disk-files.js";
 import type { PersistentState } from "../../../src/raft/types.js";
-import { openRaftStorage } from "../../../src/storage/index.js";
+import { migrateLocked, openRaftStorage } from "../../../src/storage/index.js";
 import { data } from "./helpers.js";
 import { asText, emptyState, isState, makeHistory, smallSteps } from "./history.js";
 
@@ -37,6 +37,7 @@ async function record(): Promise<{ disk: FaultyDiskFiles; phases: Phase[] }> {
 
 async function check(files: ReadonlyMap<string, Buffer>, allowed: readonly PersistentState[], where: string) {
   const disk = new FaultyDiskFiles(files);
+  await migrateLocked({ stateDir: dir }, disk);
   const storage = await openRaftStorage(dir, disk, smallSteps);
   const found = storage.initial;
   assert.ok(

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { installNodeConfig, nodeRepository } from "../../../src/features/backups/adapters/config-file.js";
 import { StartFallback } from "../../../src/postgres/cluster-config/fallback.js";
 import { isReadByBaseBackup } from "../../../src/postgres/prepare/clone-obstacles.js";
-import { migrateSecrets } from "../../../src/storage/index.js";
+import { migrateNode } from "../../../src/storage/index.js";
 import { temporaryDir } from "./helpers.js";
 
 const secret = "correct-horse";
@@ -27,7 +27,7 @@ test("the state of release 0.4.0 leaves base backups, including what force-quoru
   const kept = ["raft-log", "pgbackrest.conf", "before-force-quorum/snapshot"];
   const paths = ["raft-log", "upstream.json", "restored.json", ...kept.map((name) => `before-force-quorum/${name}`)];
   for (const path of paths) write(join(dir, path));
-  await migrateSecrets(dir);
+  await migrateNode({ stateDir: dir });
   assert.deepEqual(holders(dir), { all: paths.length, backedUp: [] });
 });
 
@@ -35,7 +35,7 @@ test("a log that a power failure has left with both names keeps only the new one
   const dir = await temporaryDir(t);
   write(join(dir, "pgsql_tmp.keep/raft-log"));
   fs.linkSync(join(dir, "pgsql_tmp.keep/raft-log"), join(dir, "raft-log"));
-  await migrateSecrets(dir);
+  await migrateNode({ stateDir: dir });
   assert.deepEqual(holders(dir), { all: 1, backedUp: [] });
 });
 
@@ -57,6 +57,7 @@ test("the last working parameters of release 0.4.0 are still used, and leave bas
   const pgdata = await temporaryDir(t);
   const record = { wanted: {}, others: {}, working: { ssl_passphrase_command: secret }, runId: "", failed: null };
   write(join(pgdata, "pg_replica.cluster.state"), JSON.stringify({ ...record, starts: 3 }));
+  await migrateNode({ stateDir: pgdata, configFile: join(pgdata, "postgresql.conf") });
   assert.equal(await new StartFallback(join(pgdata, "postgresql.conf")).hasFallenBack(), true);
   assert.deepEqual(holders(pgdata), { all: 1, backedUp: [] });
 });

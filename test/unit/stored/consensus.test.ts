@@ -28,6 +28,7 @@ const cluster = { sample: "cluster", since: "0.1.0" };
 const formerStandbyCluster = { sample: "formerStandbyCluster", since: "0.3.0" };
 
 async function open(dir: string) {
+  await storage.migrateNode({ stateDir: dir });
   const log = await storage.openRaftStorage(dir);
   await log.close();
   return log.initial;

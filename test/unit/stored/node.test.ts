@@ -37,7 +37,7 @@ import { readSavedNode } from "../../../src/postgres/prepare/saved-node.js";
 import * as rejoin from "../../../src/postgres/prepare/state.js";
 import { upstreamFile } from "../../../src/postgres/standby-cluster/input.js";
 import { readTablespaceRecords } from "../../../src/postgres/volumes/records.js";
-import { migrateSecrets, readSuperseded } from "../../../src/storage/index.js";
+import { migrateNode, readSuperseded } from "../../../src/storage/index.js";
 import { readTextSync } from "../../../src/storage/limited-read.js";
 import { readLocation } from "../../../src/storage/location.js";
 import { ownEntries } from "../../../src/storage/own-entries.js";
@@ -50,6 +50,8 @@ import { assertKeeps, redirectFixedPaths, testSample } from "./samples.js";
 type Given = Readonly<Record<string, object | undefined>>;
 
 const stateDirOf = (...pgdata: string[]) => join(...pgdata, "pg_replica");
+const migrate = (pgdata: string) =>
+  migrateNode({ stateDir: stateDirOf(pgdata), pgdata, configFile: join(pgdata, "postgresql.conf") });
 const textOf = (...path: string[]) => readFileSync(join(...path), "utf8");
 
 /** What the agent's components need to load their files. A warning would mean that one has ignored its file. */
@@ -61,7 +63,8 @@ function agentOn(config: AgentConfig) {
 testSample<Given>(
   "an unfinished rejoin keeps its request and progress",
   { sample: "rejoin", since: "0.1.0" },
-  ({ root, given }) => {
+  async ({ root, given }) => {
+    for (const name of readdirSync(root)) await migrate(join(root, name));
     for (const [phase, journal] of Object.entries(given.journals!))
       assert.deepEqual(readJournal(stateDirOf(root, phase)), { ...journal, kind: "rejoin" });
     const dir = stateDirOf(root, "rewind");
@@ -74,19 +77,25 @@ testSample<Given>(
   },
 );
 
-testSample("an unfinished clone keeps its phase until it ends", { sample: "clone", since: "0.1.0" }, ({ root }) => {
-  for (const phase of ["copy", "move-in"]) {
-    assert.equal(readClonePhase(join(root, phase)), phase);
-    removeJournal(stateDirOf(root, phase));
-    assert.deepEqual(readdirSync(stateDirOf(root, phase)), []);
-  }
-});
+testSample(
+  "an unfinished clone keeps its phase until it ends",
+  { sample: "clone", since: "0.1.0" },
+  async ({ root }) => {
+    for (const phase of ["copy", "move-in"]) {
+      await migrate(join(root, phase));
+      assert.equal(readClonePhase(join(root, phase)), phase);
+      removeJournal(stateDirOf(root, phase));
+      assert.deepEqual(readdirSync(stateDirOf(root, phase)), []);
+    }
+  },
+);
 
 testSample<{ endLsn: string }>(
   "an interrupted swap is finished",
   { sample: "swap", since: "0.4.0" },
   async ({ root, given }) => {
     for (const pgdata of [join(root, "out"), join(root, "in")]) {
+      await migrate(pgdata);
       assert.equal(existsSync(join(pgdata, "PG_VERSION")), false);
       assert.equal(await swapData({ pgdata, stateDir: stateDirOf(pgdata), endLsn: given.endLsn }), true);
       for (const file of ["base/data", "global/data"]) {
@@ -122,7 +131,7 @@ testSample<Given>(
   async ({ root, given, isSince }) => {
     const [pgdata, dir] = [join(root, "data"), stateDirOf(root, "data")];
     assert.deepEqual(ownEntries(dir), readdirSync(dir));
-    await migrateSecrets(dir);
+    await migrate(pgdata);
     const config = await readVoteOnlyConfig(dir, "rejoin");
     const agent = agentOn(config);
     assertKeeps(config, given.config);

@@ -1,6 +1,5 @@
 /** Renews a node's certificate. The key stays the same, so a single atomic rename installs the result. */
 import { X509Certificate } from "node:crypto";
-import { isIP } from "node:net";
 import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { splitAddress } from "../../../control/diagnosis/view.js";
 import { describeError } from "../../../control/errors.js";
@@ -8,14 +7,7 @@ import type { Member } from "../../../control/state/member.js";
 import { replaceFileAsync } from "../../../storage/durable-file.js";
 import { readText } from "../../../storage/limited-read.js";
 import { certificateEndMs } from "../../../transport/credentials.js";
-import {
-  coversHost,
-  createRequest,
-  isOwnAuthority,
-  issueCertificate,
-  parseCertificates,
-  verifyCertificate,
-} from "../../../transport/pki.js";
+import { coversHost, createRequest, issueCertificate, verifyCertificate } from "../../../transport/pki.js";
 import type { Network } from "../../environment.js";
 import { CommandError } from "../../errors.js";
 import { askMember } from "../../peers/rpc.js";
@@ -30,17 +22,7 @@ export async function isRenewalDue(config: AgentConfig): Promise<boolean> {
   if (!(await readClusterFacts()).issuesCertificates) return false;
   const pem = await readText(credentialFiles.cert);
   const certificate = new X509Certificate(pem);
-  if (certificateEndMs(pem) - Date.now() < renewBeforeMs || !coversHost(certificate, ownHost(config))) return true;
-  return modeOf(config).hasData && (await lacksLoopbackNames(certificate, config));
-}
-
-/** True for a certificate as releases before 0.8.0 issued it. A renewal would drop any name that the operator has added. */
-async function lacksLoopbackNames(certificate: X509Certificate, config: AgentConfig): Promise<boolean> {
-  const host = ownHost(config);
-  const names = certificate.subjectAltName?.split(", ").slice(0, isIP(host) === 0 ? undefined : -1) ?? [];
-  if (!names.every((name) => name === `DNS:${config.nodeId}` || name === `DNS:${host}`)) return false;
-  const authorities = parseCertificates(await readText(credentialFiles.ca));
-  return authorities.some((authority) => isOwnAuthority(authority) && certificate.checkIssued(authority));
+  return certificateEndMs(pem) - Date.now() < renewBeforeMs || !coversHost(certificate, ownHost(config));
 }
 
 /** A data node signs its own certificate, and a witness asks the data nodes. Returns the new expiry time. */

@@ -22,6 +22,7 @@ const busyAgent = `
   const events = [];
   const link = new SupervisorLink({
     onShutdown: () => events.push("shutdown"),
+    onProtocolError: (text) => events.push(text),
     onReleased: ({ gone }) => events.push("released " + gone),
     onSupervisorGone: () => process.stdout.write([...events, "supervisor gone"].join(), () => process.exit(0)),
   });
@@ -58,6 +59,11 @@ test("neither the supervisor's last message nor a log line is lost if a write to
   assert.deepEqual(await runAfter({ type: "shutdown" }), { events: ["shutdown", "supervisor gone"], stderr });
   const released = { type: "released", token: "1.1", backends: 0, gone: true };
   assert.deepEqual(await runAfter(released), { events: ["released true", "supervisor gone"], stderr });
+});
+
+test("the configuration of a library that is too old is reported as that, and not quoted", async () => {
+  const { events } = await runAfter({ type: "config", config: { nodeId: "a" } });
+  assert.equal(events[0], "the server has loaded a library of pg_replica that this agent cannot work with");
 });
 
 test("only the log lines that the supervisor had not handled at its exit go to standard error", async () => {

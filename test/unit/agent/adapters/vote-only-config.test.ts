@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { readVoteOnlyConfig, saveVoteOnlyConfig } from "../../../../src/agent/adapters/vote-only-config.js";
 import { witnessConfig } from "../../../../src/cli/service/witness.js";
 import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
+import { migrateNode } from "../../../../src/storage/index.js";
 import { temporaryDir } from "../../storage/helpers.js";
 
 function configOf(stateDir: string): AgentConfig {
@@ -33,13 +34,12 @@ test("a vote-only agent gets the node's configuration with the paths of secrets 
   );
 });
 
-test("settings that 0.1.0 lacks are completed, except those by which its library is recognized", async (t) => {
+test("settings that 0.1.0 lacks are completed by the migration", async (t) => {
   const stateDir = await temporaryDir(t);
   const completed = {
     preSwitchover: "",
     drainTimeoutMs: -1,
     unresponsiveTimeoutMs: 15_000,
-    takesSuccessors: false,
     crashRecoveryTimeoutMs: 30_000,
     hasDefaultLagSize: false,
     failoverDelayMs: 4000,
@@ -48,9 +48,9 @@ test("settings that 0.1.0 lacks are completed, except those by which its library
   };
   const old = Object.fromEntries(Object.entries(configOf(stateDir)).filter(([name]) => !(name in completed)));
   await writeFile(join(stateDir, "rejoin.agent"), JSON.stringify(old));
+  await migrateNode({ stateDir });
   const config = await readVoteOnlyConfig(stateDir, "rejoin");
   assert.deepEqual(config, { ...old, ...completed, standsInFor: "rejoin" });
-  assert.deepEqual([config.httpConfigTokenFile, config.prePromoteTimeoutMs], [undefined, undefined]);
 });
 
 test("a configuration that is missing or not understood is an error that names the file", async (t) => {

@@ -31,6 +31,12 @@ test("a container's PGPASSWORD is kept for the init scripts, and reaches neither
   assert.equal(output, "container-node: , given\nsupervise: , \n");
 });
 
+test("a container with PG_REPLICA_PASSFILE is refused before it touches the volume", () => {
+  const env = { PATH: process.env.PATH, PGDATA: "/nonexistent/node", PG_REPLICA_PASSFILE: "/passfile" };
+  const start = () => execFileSync("packaging/container/entrypoint.sh", ["postgres"], { env, stdio: "pipe" });
+  assert.throws(start, { status: 2, message: /PG_REPLICA_PASSFILE is no longer supported/ });
+});
+
 const skip = process.getuid?.() !== 0 && "NOT TESTED: this test must run as root";
 
 test("root gives the volume to postgres, also through its own link, but follows no link of another user", {

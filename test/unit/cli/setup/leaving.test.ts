@@ -13,7 +13,6 @@ import { obsoleteLists } from "../../../../src/cli/setup/revocation.js";
 import { emptyLocalIni } from "../../../../src/features/proxy/cli/directory/files.js";
 import { choosePoolers, deleteProxyFiles } from "../../../../src/features/proxy/cli/leaving.js";
 import { forgetNodeSettings } from "../../../../src/features/restore/cli/setup.js";
-import { checkRevocationLists } from "../../../../src/postgres/checks/server-tls.js";
 import { dormantRules } from "../../../../src/postgres/config/dormant-rules.js";
 import { readStartSettings } from "../../../../src/postgres/config/start-settings.js";
 import { createAuthority, createRequest, generateKey, issueCertificate } from "../../../../src/transport/pki.js";
@@ -130,24 +129,6 @@ test("adoption does not keep the options of a start by pg_upgrade or for mainten
     accessOnCommandLine(createNode(t, { "postmaster.opts": `postgres ${options}\n` }).pgdata);
   assert.deepEqual(carried('"-p" "50432" "-b" "-c" "listen_addresses=" "-c" "unix_socket_permissions=0700"'), {});
   assert.deepEqual(carried('"-c" "listen_addresses=" "-c" "hba_file=/etc/hba"'), { hba_file: "/etc/hba" });
-});
-
-test("a revocation list that adoption has emptied is reported, unless setup created the CA", async (t) => {
-  const node = createNode(t, {
-    "postgresql.conf": "ssl_crl_file = 'list'\ninclude 'pg_replica.conf'\n",
-    "pg_replica.conf": "ssl = on\nssl_ca_file = 'ca.crt'\nssl_crl_file = ''\n",
-    "ca.key": generateKey(),
-  });
-  const authority = { ca: join(node.pgdata, "ca.crt"), caKey: join(node.pgdata, "ca.key") };
-  const check = async () =>
-    (await checkRevocationLists(node, await readStartSettings(node))).map(({ problem }) => problem);
-  writeFileSync(authority.ca, await createAuthority(authority.caKey));
-  assert.deepEqual(await check(), []);
-  const request = await createRequest(authority.caKey);
-  writeFileSync(authority.ca, await issueCertificate(authority, request, { name: "company", host: "company" }));
-  assert.match((await check()).join(), /empties ssl_crl_file, so the server accepts revoked certificates/);
-  writeFileSync(join(node.pgdata, "postgresql.auto.conf"), "ssl_crl_file = 'list'\n");
-  assert.deepEqual(await check(), []);
 });
 
 test("only the files of setup are deleted from its directory, which goes if that leaves it empty", (t) => {

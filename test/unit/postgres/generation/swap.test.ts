@@ -13,6 +13,7 @@ import type { SwapOptions } from "../../../../src/postgres/generation/swap.js";
 import { currentLayout, removeRemains, swapData } from "../../../../src/postgres/generation/swap.js";
 import { journalPath, writeJournal } from "../../../../src/postgres/prepare/journal.js";
 import { differencesFile } from "../../../../src/storage/differences.js";
+import { migrateNode } from "../../../../src/storage/index.js";
 
 const root = mkdtempSync(join(tmpdir(), "swap-"));
 after(() => rmSync(root, { recursive: true }));
@@ -72,6 +73,7 @@ async function beginAsReleased(node: SwapOptions, phase: string, killAt: string)
   write(swapFile(node.pgdata), `${JSON.stringify({ phase, layout })}\n`);
   if (phase === "retire")
     write(journalPath(node.stateDir), '{"format":1,"phase":"rebuild","from":null,"recovered":false}\n');
+  await migrateNode(node);
 }
 
 test("a swap that is killed after any step never leaves a mixture that could start, and resumes", () =>
@@ -81,14 +83,6 @@ for (const [phase, killAt] of Object.entries({ retire: "phase:move-out", "move-i
   test(`a swap that release 0.4.0 left in phase "${phase}" is completed, despite another kill`, () =>
     killAtEachStep((node) => beginAsReleased(node, phase, killAt)));
 }
-
-test("a finished swap leaves the same file as in release 0.4.0", async () => {
-  const node = stagedNode();
-  const layout = layoutOf(node);
-  begin(node);
-  await swapData(node);
-  assert.deepEqual(JSON.parse(readFileSync(swapFile(node.pgdata), "utf8")), { phase: "done", layout });
-});
 
 test("a restore clears the record of differences, and an upgrade keeps it", async () => {
   for (const [major, isKept] of [

@@ -72,11 +72,11 @@ function emptiedNode(context: TestContext, stateDir = "data/pg_replica") {
 }
 
 test("a directory with any part of a database, or with an unfinished clone, has not been emptied", (context) => {
-  for (const path of ["PG_VERSION", "base/1/1259", "global/pg_control", "pg_replica/clone.phase"]) {
+  for (const path of ["PG_VERSION", "base/1/1259", "global/pg_control", "pg_replica/rejoin.phase"]) {
     const { node, write } = emptiedNode(context);
     write("lost+found/1");
     assert.equal(isEmptied(node), true);
-    write(path, "copy\n");
+    write(path, '{"format":1,"kind":"clone","phase":"copy"}');
     assert.equal(isEmptied(node), false, path);
   }
 });

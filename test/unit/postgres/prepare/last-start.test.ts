@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { failedStartAgoMs, failedStarts, noteStart } from "../../../../src/postgres/prepare/last-start.js";
+import { migrateNode } from "../../../../src/storage/index.js";
 
 test("a failed start with a future timestamp counts as just now, so a clock change does not prolong the wait", (t) => {
   const pgdata = mkdtempSync(join(tmpdir(), "pg_replica_start_"));
@@ -28,7 +29,7 @@ test("a failed start with a future timestamp counts as just now, so a clock chan
   assert.equal(failedStartAgoMs(pgdata, pgdata), null, "it ran already");
 });
 
-test("failed starts are counted until pg_control changes, also without that file and after a note of 0.7.0", (t) => {
+test("failed starts are counted until pg_control changes, also without that file and after a note of 0.7.0", async (t) => {
   const pgdata = mkdtempSync(join(tmpdir(), "pg_replica_start_"));
   t.after(() => rmSync(pgdata, { recursive: true }));
   const afterStart = () => {
@@ -37,6 +38,7 @@ test("failed starts are counted until pg_control changes, also without that file
   };
   assert.deepEqual([failedStarts(pgdata, pgdata), afterStart(), afterStart()], [0, 1, 2]);
   writeFileSync(join(pgdata, "last-start"), "undefined");
+  await migrateNode({ stateDir: pgdata });
   assert.deepEqual([failedStarts(pgdata, pgdata), afterStart()], [1, 2]);
   mkdirSync(join(pgdata, "global"));
   writeFileSync(join(pgdata, "global", "pg_control"), "");

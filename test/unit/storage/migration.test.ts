@@ -1,0 +1,76 @@
+import assert from "node:assert/strict";
+import { existsSync, readdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { Random } from "../../../simulation/engine/random.js";
+import { crashImages, FaultyDiskFiles } from "../../../simulation/world/disk/faulty-disk-files.js";
+import { lockStateDir, migrateLocked, migrateNode } from "../../../src/storage/index.js";
+import { planChanges } from "../../../src/storage/migration/changes.js";
+import { temporaryDir } from "./helpers.js";
+
+const node = { stateDir: "/state", pgdata: "/data", configFile: "/etc/postgresql.conf" };
+const rejoin = '{"format":1,"phase":"rebuild"}';
+const common = {
+  "/state/raft-log": "log",
+  "/state/.raft-log.tmp": "partial",
+  "/state/snapshot": "snapshot",
+  "/state/upstream.json": "upstream",
+  "/state/before-force-quorum/raft-log": "former log",
+  "/state/before-force-quorum/pgbackrest.conf": "repository",
+  "/state/rejoin.agent": '{"nodeId":"a"}',
+  "/state/last-start": "17",
+  "/etc/pg_replica.cluster.state": "parameters",
+};
+
+async function migrated(files: ReadonlyMap<string, Buffer>) {
+  const disk = new FaultyDiskFiles(new Map(files));
+  await migrateLocked(node, disk);
+  assert.deepEqual(await planChanges(node, disk), []);
+  return { disk, texts: Object.fromEntries(disk.paths.map((path) => [path, String(disk.contents(path))])) };
+}
+
+for (const [kind, phase, own] of [
+  ["rejoin", "rebuild", { "/state/rejoin.phase": rejoin }],
+  ["clone", "copy", { "/state/clone.phase": "copy\n" }],
+  ["swap", "move-out", { "/state/rejoin.phase": rejoin, "/data/pg_replica/pgsql_tmp.swap": '{"phase":"retire"}' }],
+] as const) {
+  test(`the migration of a node with an unfinished ${kind} has the same result after a power cut at any point`, async () => {
+    const old = Object.entries<string>({ ...common, ...own }).map(([path, text]) => [path, Buffer.from(text)] as const);
+    const { disk, texts } = await migrated(new Map(old));
+    assert.deepEqual(JSON.parse(texts["/state/rejoin.phase"] ?? ""), { format: 1, kind, phase });
+    assert.equal(texts["/state/pgsql_tmp.keep/raft-log"], "log");
+    assert.equal(Object.keys(texts).length, 9);
+    for (let cut = 0; cut <= disk.operations.length; cut++) {
+      for (const { files, what } of crashImages(disk, cut, new Random(1, 0)))
+        assert.deepEqual((await migrated(files)).texts, texts, `cut after operation ${cut}, ${what}`);
+    }
+  });
+}
+
+test("a journal that a later release has advanced outlasts the older record beside it", async () => {
+  for (const [kind, path, text] of [
+    ["clone", "/state/clone.phase", "copy\n"],
+    ["swap", "/data/pg_replica/pgsql_tmp.swap", '{"phase":"retire"}'],
+  ] as const) {
+    const journal = JSON.stringify({ format: 1, kind, phase: "move-in" });
+    const files = new Map([
+      [path, Buffer.from(text)],
+      ["/state/rejoin.phase", Buffer.from(journal)],
+    ]);
+    assert.deepEqual((await migrated(files)).texts, { "/state/rejoin.phase": journal });
+  }
+});
+
+test("a command takes the lock only if there is something to convert, and waits for it", async (t) => {
+  const stateDir = await temporaryDir(t);
+  const lock = await lockStateDir(stateDir, 0);
+  await migrateNode({ stateDir });
+  assert.equal(lock.wanted, false);
+  writeFileSync(join(stateDir, "raft-log"), "log");
+  const migration = migrateNode({ stateDir });
+  while (!lock.wanted) await new Promise(setImmediate);
+  assert(existsSync(join(stateDir, "raft-log")));
+  await lock.release();
+  await migration;
+  assert.deepEqual(readdirSync(stateDir, { recursive: true }), ["pgsql_tmp.keep", "pgsql_tmp.keep/raft-log"]);
+});
