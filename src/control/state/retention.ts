@@ -70,7 +70,7 @@ export const noSlots: SlotRecord = { version: 0, slots: [], native: [], lost: []
 
 /** These lengths count hexadecimal digits. A snapshot needs 8 for each catalog change during the oldest open transaction. */
 export const smallSnapshotLength = 1024;
-/** Limits a snapshot in the record, which is only ever larger than a small one during an upgrade from 0.3.0. */
+/** Limits a snapshot in the record. Only an old log has any but a small one. */
 export const maxSnapshotLength = 128 * 1024;
 /** Limits a snapshot in the WAL. */
 export const maxLoggedLength = 2 * 1024 * 1024;

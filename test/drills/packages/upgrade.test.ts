@@ -1,4 +1,4 @@
-// Upgrades the package of release 0.1.0 from the repository under a running server, and installs a second PostgreSQL
+// Upgrades the package of release 0.9.0 from the repository under a running server, and installs a second PostgreSQL
 // version's beside it.
 
 import assert from "node:assert/strict";
@@ -14,17 +14,12 @@ import type { Repository } from "./repository.js";
 import { addRepository } from "./tutorial-install.js";
 
 const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
-const releasedCommit = "57d9365a78d96ca2d7fe54cb42d317dad111eddd";
+const releasedCommit = "e233c303f3d90865a2e8413287847325b6494f89";
 const runtime = "/usr/lib/postgresql/15/lib/pg_replica_runtime";
 
-/** That release depends on a newer nodejs package than Debian 12 has, so this also builds a substitute. */
-const buildReleased = `PATH=$PATH:$(echo /root/.cache/pg_replica/node-*/bin)
-  npm ci; node scripts/bundle.mjs; MAKEFLAGS=with_llvm=no packaging/debian/build.sh /out
-  mkdir -p /tmp/nodejs/{DEBIAN,opt,usr/bin}; cd /tmp/nodejs; cp -a ${runtime} opt/node; ln -s /opt/node/bin/node usr/bin
-  printf '%s\\n' 'Package: nodejs' 'Version: 24' 'Architecture: all' 'Maintainer: test' 'Description: test' > DEBIAN/control
-  dpkg-deb -Znone --build . /out`;
+const node = `${runtime}/bin/node`;
 
-describe("upgrading the package of release 0.1.0", on(debian12), () => {
+describe("upgrading the package of release 0.9.0", on(debian12), () => {
   let repository: Repository;
   let machine: Machine;
   let postmaster = "";
@@ -41,21 +36,20 @@ describe("upgrading the package of release 0.1.0", on(debian12), () => {
   before(async () => {
     repository = await releasedRepository();
     machine = new Machine(await bootableImage(debian12), {
-      "/old": await built(debian12, buildReleased, releasedCommit),
+      "/old": await built(debian12, "packaging/debian/build.sh /out", releasedCommit),
       "/other": await repository.extract(debian13.suite, "postgresql-17-pg-replica"),
     });
     await addRepository(machine, debian12, repository);
     await machine.run(`mkdir /etc/postgresql-common; echo create_main_cluster = false > /etc/postgresql-common/createcluster.conf
-      apt-get install /old/*.deb && apt-mark auto nodejs`);
+      apt-get install /old/*.deb`);
     const network = await holdNamespace();
     await ip(network, ["link set lo up"]);
     await repository.serveIn(network);
     await machine.boot("a", network);
     await machine.run(`cd /; runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_replica init -D ~postgres/pg_replica \\
         --node-id a --peers a=127.0.0.1:7400 --advertise-dsn 'host=127.0.0.1 port=5432 user=postgres' --auth trust
-      sed -i /node_path/d ~postgres/pg_replica/pg_replica.conf
       systemctl enable --now pg_replica`);
-    await waitForAgent("0.1.0", "/opt/node/bin/node");
+    await waitForAgent("0.9.0", node);
     postmaster = await mainPid(machine);
   });
   after(async () => {
@@ -68,23 +62,14 @@ describe("upgrading the package of release 0.1.0", on(debian12), () => {
     await machine.run(`apt-get upgrade --download-only; dpkg --unpack /var/cache/apt/archives/*pg-replica*.deb
       systemctl daemon-reload; dpkg --configure -a; apt-get autoremove`);
     await killAgent(machine);
-    await waitForAgent(version, "/opt/node/bin/node");
+    await waitForAgent(version, node);
     assert.equal(await mainPid(machine), postmaster);
     await machine.run("systemctl is-enabled pg_replica; systemctl reload pg_replica");
   });
 
-  it("the old library can use the new runtime", async () => {
-    await sql(machine, "ALTER SYSTEM SET pg_replica.node_path = '/usr/bin/pg_replica'; SELECT pg_reload_conf()");
-    await machine.run("dpkg --purge nodejs");
-    await killAgent(machine);
-    await waitForAgent(version, `${runtime}/bin/node`);
-    assert.equal(await mainPid(machine), postmaster);
-  });
-
-  it("after a restart, the server finds the runtime by itself and the extension can be updated", async () => {
-    await sql(machine, "ALTER SYSTEM RESET pg_replica.node_path");
+  it("after a restart, the extension can be updated", async () => {
     await machine.run("systemctl restart pg_replica");
-    await waitForAgent(version, `${runtime}/bin/node`);
+    await waitForAgent(version, node);
     await sql(machine, "ALTER EXTENSION pg_replica UPDATE");
     assert.equal(await sql(machine, "SELECT extversion FROM pg_extension WHERE extname = 'pg_replica'"), version);
   });

@@ -3,12 +3,20 @@
 
 import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
-import { after } from "node:test";
+import { after, mock } from "node:test";
+import { askSocket } from "../../../src/cli/client/agent-socket.js";
+import { DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { ask, names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { buildRelease, currentBuild, Installation } from "./installation.js";
+
+// Today's client refuses the old agents, and the harness needs their view.
+const oldView = mock.method(DemoNode.prototype, "view", async function (this: DemoNode) {
+  const answer = JSON.parse(await askSocket(this.socketPath, JSON.stringify({ command: "view", args: {} })));
+  return answer.result ?? assert.fail(answer.message);
+});
 
 const directory = temporaryDirectory();
 const installation = new Installation(directory);
@@ -32,6 +40,7 @@ scenario("a stopped cluster of 0.1.0 keeps its rows, members and history", async
   assert.notEqual(events.length, 0);
 
   await Promise.all(cluster.nodes.map((node) => node.stopHost()));
+  oldView.mock.restore();
   await installation.install(currentBuild);
   for (const node of cluster.nodes) node.startHost();
   await cluster.waitForHealthy(60_000);
