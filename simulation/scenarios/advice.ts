@@ -2,6 +2,7 @@
 import { diagnose } from "../../src/control/diagnosis/diagnosis.js";
 import { type Outage, outageOf } from "../../src/control/diagnosis/way-out.js";
 import type { QuorumPolicy } from "../../src/control/state/policy.js";
+import { singleCopy } from "../../src/control/view/copies.js";
 import { stopForRestore } from "./generations.js";
 import { leaveBehind } from "./lag.js";
 import { examinedView } from "./liveness/doctor.js";
@@ -194,6 +195,8 @@ function scenarioOf(outage: string, { name, knobs = {}, cause, remedies }: Case,
       const view = await examinedView(script, script.agent(1));
       const found = `${outageOf(view)}: ${remediesIn(diagnose(view)).join("; ")}`;
       script.expect(found === `${outage}: ${remedies.join("; ")}`, `other advice than ${found}`);
+      script.expect(view.planned === undefined || outage === "stopped", `a failure, and not: ${view.planned}`);
+      script.expect(singleCopy(view) === null, "no word of commits with one copy while none is acknowledged");
       await apply(script, remedy);
       await script.acknowledged();
       script.swaps.isScripted = script.cluster.remote.isCutOff = false;

@@ -1,5 +1,6 @@
 /** What a node reports about itself: its view for users, and its gossip for peers. `view.ts` gives both their form. */
 
+import { withPlannedWork } from "../control/diagnosis/planned.js";
 import { electionFacts, type ViewWithFacts } from "../control/diagnosis/rehearsal.js";
 import { currentHolder } from "../control/state/queries.js";
 import { staleFacts } from "../control/values/node-facts.js";
@@ -85,7 +86,10 @@ export class NodeReport {
 
   view(): ViewWithFacts {
     const sources = this.#viewSources();
-    return { ...buildView(sources), election: electionFacts(sources.state, sources.gossip, sources.nowMs) };
+    return {
+      ...withPlannedWork(buildView(sources), sources),
+      election: electionFacts(sources.state, sources.gossip, sources.nowMs),
+    };
   }
 
   coreView(): NodeView {
@@ -168,6 +172,7 @@ export class NodeReport {
       removed: node.quorumStatus.isRemoved,
       leaving: node.serverStatus.leaving,
       stopping: node.agent.isStopping,
+      stopsFor: node.shutdown.stopsFor,
       shutdownAdvancedAtMs: node.shutdown.advancedAtMs,
       restartWaitMs: node.inPlace.waitMs(),
       scheduledRestart: restartSchedule.read(({ current }) => current) ?? null,

@@ -57,6 +57,7 @@ export interface ViewSources {
   readonly removed: boolean;
   readonly leaving: boolean;
   readonly stopping?: boolean;
+  readonly stopsFor?: Gossip["stopsFor"];
   readonly shutdownAdvancedAtMs?: number | undefined;
   readonly restartWaitMs?: number;
   readonly scheduledRestart?: ScheduledRestart | null;
@@ -137,6 +138,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     ...(modeOf(sources.config).hasServer && { serverVersion: versionText(sources.config.server.versionNum) }),
     ...(sources.wantsCopy && { wantsCopy: true }),
     ...(sources.stopping ? { stopping: true } : {}),
+    ...(sources.stopsFor && { stopsFor: sources.stopsFor }),
     ...(sources.restartWaitMs ? { restartWaitMs: sources.restartWaitMs } : {}),
     ...(sources.scheduledRestart ? { scheduledRestart: sources.scheduledRestart } : {}),
     ...(sources.slots.foreign.length === 0 ? {} : { foreignSlots: sources.slots.foreign.slice(0, maxForeignSlots) }),

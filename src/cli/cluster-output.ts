@@ -3,6 +3,7 @@
 import type { Colors } from "picocolors/types.js";
 import { historyRow } from "../agent/commands/history-row.js";
 import { type Diagnosis, diagnose } from "../control/diagnosis/diagnosis.js";
+import { describeWritesInMinority } from "../control/diagnosis/minority.js";
 import { describeOutlook, failoverOutlook } from "../control/diagnosis/outlook.js";
 import { describeUnfinishedSwitchover } from "../control/diagnosis/switchover-timeline.js";
 import { bracketed } from "../control/diagnosis/view.js";
@@ -18,6 +19,7 @@ import {
   standbyLeaderOf,
   whyNoQuorum,
 } from "../control/view/progress.js";
+import { idleRoleTitle } from "../control/view/roles.js";
 import { replicationTree } from "../control/view/tree.js";
 import { differingVersions, pendingChanges } from "../control/view/versions.js";
 import { cliFeatures } from "./features.js";
@@ -202,7 +204,7 @@ function roleText(member: MemberView): string {
     case "witness":
       return "Witness";
     case "stopped":
-      return "Stopped";
+      return idleRoleTitle(member);
   }
 }
 
@@ -221,7 +223,7 @@ function tagText({ maintenance, tags }: MemberView): string {
 function memberColor(member: MemberView | undefined, colors: Colors): (text: string) => string {
   if (member === undefined) return (text) => text;
   if (member.role === "primary") return colors.green;
-  if (member.maintenance !== undefined) return colors.yellow;
+  if (member.maintenance !== undefined || member.planned !== undefined) return colors.yellow;
   if (member.state === "streaming" || member.role === "witness") return (text) => text;
   return member.state === "stopped" || member.state === "unreachable" ? colors.red : colors.yellow;
 }
@@ -231,9 +233,12 @@ function footer(view: NodeView, colors: Colors): string[] {
   if (view.self.state === "removed") {
     lines.push(colors.red(` ${printable(view.self.name)} was removed from this cluster; this is its last known state`));
   } else if (!view.quorum) {
-    lines.push(colors.red(` ${printable(view.self.name)} ${whyNoQuorum(view)}; this list may be out of date`));
+    const known = view.standbyCluster ? `${view.self.name} ${whyNoQuorum(view)}.` : describeWritesInMinority(view);
+    lines.push(colors.red(` ${printable(known)} This list may be out of date.`));
   }
-  if (view.phase !== "steady" && view.phase !== "empty") {
+  if (view.planned !== undefined) {
+    if (view.quorum) lines.push(colors.yellow(` Planned work: ${printable(view.planned)}`));
+  } else if (view.phase !== "steady" && view.phase !== "empty") {
     lines.push(colors.yellow(` A failover is in progress: ${describeUnfinishedSwitchover(view)}`));
   }
   const single = singleCopy(view);
@@ -249,7 +254,9 @@ function footer(view: NodeView, colors: Colors): string[] {
   }
   if (view.scheduled) lines.push(colors.yellow(` ${printable(scheduledText(view.scheduled))}`));
   for (const { problem } of clusterProblems(view)) lines.push(colors.yellow(` ${printable(problem)}`));
-  for (const { name, problem, findings, maintenance } of view.members) {
+  for (const { name, problem, findings, maintenance, planned } of view.members) {
+    if (planned && view.planned === undefined)
+      lines.push(colors.yellow(` Planned work: ${printable(name)} ${printable(planned)}`));
     if (problem) lines.push(colors.yellow(` ${printable(name)} ${printable(problem)}`));
     const slowPrimary = findings?.find(isAboutSlowPrimary);
     if (slowPrimary) lines.push(colors.yellow(` ${printable(slowPrimary.fix)}`));
@@ -270,11 +277,12 @@ function clusterProblems(view: NodeView): Diagnosis[] {
 
 function readinessFooter(view: NodeView, colors: Colors): string[] {
   // The footer already reports these states.
-  if (!view.quorum || view.paused || view.phase !== "steady") return [];
+  if (!view.quorum || view.paused || view.phase !== "steady" || view.planned) return [];
   const outlook = failoverOutlook(view);
   const hasProblems = view.members.some(({ problem }) => problem) || clusterProblems(view).length > 0;
   if (outlook.ready && !hasProblems) return [];
-  const paint = outlook.ready ? colors.yellow : colors.red;
+  const isFailure = diagnose(view).some(({ check, level }) => check === "failover" && level === "error");
+  const paint = isFailure ? colors.red : colors.yellow;
   return [paint(` ${printable(describeOutlook(outlook))} Run "pg_replica doctor" for details.`)];
 }
 

@@ -5,6 +5,7 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
+import type { Gossip } from "../../control/peers/gossip.js";
 import { describeProcesses, type ShutdownPurpose, ShutdownWatch } from "../../control/server/shutdown-watch.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import { inSameSite } from "../../control/state/policy.js";
@@ -63,6 +64,7 @@ export class Shutdown {
   #nextPollAtMs = 0;
   /** True if this node was the latest primary when the shutdown began. */
   #wasPrimary = false;
+  #stopsFor: Gossip["stopsFor"];
   readonly #terminated = new Set<number>();
 
   constructor(options: ShutdownOptions) {
@@ -77,6 +79,10 @@ export class Shutdown {
 
   get advancedAtMs(): number | undefined {
     return this.#watch?.advancedAtMs;
+  }
+
+  get stopsFor(): Gossip["stopsFor"] {
+    return this.#status.leaving ? this.#stopsFor : undefined;
   }
 
   /** @param whileFenced runs when the server can acknowledge no more commits, and before it is stopped */
@@ -99,6 +105,7 @@ export class Shutdown {
   restart(consumers: readonly number[] = []): void {
     this.#status.leaving = true;
     this.#begin("restart", "fast", consumers);
+    this.#announce("restart");
   }
 
   /** Called when any shutdown begins. One that a service manager or `pg_ctl` requested gets its limits here. */
@@ -152,6 +159,7 @@ export class Shutdown {
     this.#status.leaving = true;
     this.#status.rejoining = true;
     this.#begin("roleChange", "fast");
+    if (terms.isRequested) this.#announce("reinit");
   }
 
   /**
@@ -160,7 +168,7 @@ export class Shutdown {
    * exit or the lease to expire.
    */
   async stopForSwitchover(receivers: readonly number[]): Promise<Lsn | null> {
-    const { lease, link, sendGossip } = this.#options;
+    const { lease, link } = this.#options;
     this.#status.leaving = true;
     // Forget the token first, so that a confirmation in flight cannot extend the lease.
     lease.forget();
@@ -170,7 +178,7 @@ export class Shutdown {
     } finally {
       watch = this.#begin("roleChange", "fast", receivers);
       // Gossip now, so that the next primary starts holding new connections (`ConnectionHold`).
-      sendGossip();
+      this.#announce("switchover");
     }
     return this.#awaitCheckpoint(watch);
   }
@@ -247,6 +255,12 @@ export class Shutdown {
       clock.after(consumerTimeoutMs, () => void this.#terminate(consumers, text));
     }
     return this.#watch;
+  }
+
+  /** Gossips at once, because the agent may have exited before its next round. */
+  #announce(purpose: Gossip["stopsFor"]): void {
+    this.#stopsFor = purpose;
+    this.#options.sendGossip();
   }
 
   #isLatestPrimary(): boolean {

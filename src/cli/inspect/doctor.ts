@@ -105,6 +105,10 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
   terminal.print(formatted(format, report, tableOf(findings), pretty));
 
   failIfAny(problems.filter(({ level, cause }) => level === "error" || (flags.strict && !lasting.has(cause.check))));
+  // A script that waits for a healthy cluster must not go on to the next node yet.
+  const isUnfinished = !outlook.ready || members.some(({ planned, role }) => planned && role === "stopped");
+  if (isUnfinished && !flags.isBeingBuilt)
+    throw new CliError("not-ready", "planned work has not finished", "Try again later.", exitCodes.refused);
 }
 
 /** A standby cluster exists to be promoted, so a promotion that would fail comes before any good news. */

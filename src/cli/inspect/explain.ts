@@ -2,7 +2,7 @@
 
 import { readmissionHint } from "../../control/diagnosis/exclusion.js";
 import { failoverOutlook } from "../../control/diagnosis/outlook.js";
-import { wayOutOfCommitWait, wayOutOfOutage } from "../../control/diagnosis/way-out.js";
+import { waitForPlan, wayOutOfCommitWait, wayOutOfOutage } from "../../control/diagnosis/way-out.js";
 import type { HistoryEntry } from "../../control/state/control-state.js";
 import { describeFinding, isProblem } from "../../control/values/findings.js";
 import type { MemberView, NodeView } from "../../control/view/node-view.js";
@@ -57,7 +57,8 @@ function lines(text: string): string {
 
 export function explain(view: NodeView): Finding[] {
   if (view.self.state === "removed") return [{ about: "Now", text: removed(view.self.name) }];
-  const wayOut = wayOutOfOutage(view) ?? wayOutOfCommitWait(view);
+  const isPlanned = view.planned !== undefined && view.quorum && !view.isStopped;
+  const wayOut = isPlanned ? waitForPlan : (wayOutOfOutage(view) ?? wayOutOfCommitWait(view));
   return [
     { about: "Now", text: now(view) },
     { about: "Failover", text: why(view) },
@@ -115,6 +116,7 @@ function now(view: NodeView): string {
 }
 
 function why(view: NodeView): string {
+  if (view.planned !== undefined && view.quorum) return `None is needed: ${view.planned}.`;
   const primary = healthyPrimary(view);
   switch (view.phase) {
     case "empty":
@@ -227,6 +229,7 @@ function memberTrouble(member: MemberView, view: NodeView): Finding[] {
 }
 
 function troubleOf(member: MemberView, leaseMs: number): string | null {
+  if (member.planned !== undefined) return `It ${member.planned}.`;
   if (member.maintenance !== undefined) {
     const since = new Date(member.maintenance.sinceMs).toISOString();
     return `It has been in maintenance since ${since} (${member.state}). It will not be promoted, and no commit waits for it.`;

@@ -68,6 +68,7 @@ function ofNode(finding: PlacedFinding, scene: Scene): Cause {
   const member = scene.member(node);
   if (member === undefined) return undefined;
   if (!isProblem(finding)) return scene.absence(node) ?? (view.phase === "steady" ? undefined : scene.failover());
+  if (member.planned !== undefined) return view.isStopped ? scene.failover() : undefined;
   if (!isAgentAlive(member, view)) return view.quorum ? scene.linkTo(node) : scene.failover();
   if (member.role !== "stopped") return scene.whyNoWal(node);
   // A primary without a majority is fenced.
@@ -146,12 +147,11 @@ class Scene {
     return this.find(({ check, subject }) => check === "link" && subject === node);
   }
 
-  /** The node's agent does not answer, or its server is not running. */
+  /** The node's agent does not answer, its server is not running, or planned work on it has not ended. */
   absence(node: string | null): Cause {
     const member = this.member(node);
-    return member && (member.role === "stopped" || !isAgentAlive(member, this.view))
-      ? this.on(node, "node")
-      : undefined;
+    const isAbsent = member && (member.role === "stopped" || member.planned || !isAgentAlive(member, this.view));
+    return isAbsent ? this.on(node, "node") : undefined;
   }
 
   /** As `absence`, but not if the node is merely cut off from this one. */

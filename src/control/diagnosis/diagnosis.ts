@@ -11,7 +11,7 @@ import { healthyPrimary, leadingMember, streamsWithoutConnections, withoutConnec
 import { findCauses } from "./causes.js";
 import { describeRemoval, lockoutHint, readmissionHint } from "./exclusion.js";
 import { failoverOutlook, isAgentAlive, isServerClosed } from "./outlook.js";
-import { wayOutOfAbsence, wayOutOfCommitWait, wayOutOfOutage, wayOutOfStoppedServer } from "./way-out.js";
+import { waitForPlan, wayOutOfAbsence, wayOutOfCommitWait, wayOutOfOutage, wayOutOfStoppedServer } from "./way-out.js";
 
 /** The public form of a finding, as `doctor`, `pg_replica.readiness()` and the page show it. */
 export interface Diagnosis extends Omit<PlacedFinding, "peer" | "publicProblem" | "facts"> {
@@ -25,12 +25,20 @@ const noResults = skipped("node", "the node has reported no results", "Wait a fe
 export function diagnose(view: NodeView): Diagnosis[] {
   const findings = gather(view).sort(bySeverity);
   const causes = findCauses(findings, view);
-  return findings.map((finding) => {
-    const { node, check, level, subject, blocks, problem, fix } = finding;
+  const diagnoses = findings.map((finding) => {
+    const { node, check, subject, blocks, problem, fix } = finding;
     const cause = causes.get(finding);
     const part = cause && { part_of: { node: cause.node, check: cause.check, subject: cause.subject } };
-    return { node, check, level, subject, blocks, problem, fix, ...part };
+    // Only the view's own `planned` excuses a lack of writes. Work on one member does not.
+    const isExcused = finding.level === "error" && !blocks.includes("writes") && isPlanned(cause, view);
+    return { node, check, level: isExcused ? "warning" : finding.level, subject, blocks, problem, fix, ...part };
   });
+  return diagnoses.sort(bySeverity);
+}
+
+/** True for the finding about a member that is down for planned work. */
+function isPlanned(cause: PlacedFinding | undefined, { members }: NodeView): boolean {
+  return cause?.check === "node" && members.some(({ name, planned }) => name === cause.node && planned !== undefined);
 }
 
 function gather(view: NodeView): PlacedFinding[] {
@@ -76,6 +84,11 @@ function clusterFindings(view: NodeView): Finding[] {
   const waiting = warning("waiting", "cluster", view.waitingFor ?? "", remedy ?? 'Run "pg_replica explain".');
   const blockedCommits = remedy === null ? [] : [blockingWrites(waiting)];
   if (outlook.ready) return remedy === null && view.waitingFor ? [waiting] : blockedCommits;
+  if (view.planned !== undefined && view.quorum) {
+    const fix = view.isStopped ? wayOutOfOutage(view) : null;
+    const blocks = view.standbyCluster ? ["failover"] : ["failover", "writes"];
+    return [{ ...warning("failover", "cluster", view.planned, fix ?? waitForPlan), blocks }];
+  }
   const failover: Finding = {
     check: "failover",
     level: "error",
@@ -126,20 +139,26 @@ function withPeerFix(finding: Finding, { members }: NodeView): Finding {
   return move === undefined ? finding : { ...finding, fix: move.fix };
 }
 
+function ownFindings({ findings = [noResults], mismatches = [] }: MemberView, view: NodeView): Finding[] {
+  return [...findings, ...mismatches].map((finding) => withPeerFix(finding, view));
+}
+
 function memberFindings(member: MemberView, view: NodeView): readonly Finding[] {
   const { name, state, maintenance } = member;
   const down = (problem: string, fix: string): Finding => ({
     ...warning("node", name, problem, fix),
     level: maintenance === undefined ? "error" : "warning",
   });
+  if (member.planned !== undefined) {
+    const progress = member.rejoinPercent === undefined ? "" : ` (${member.rejoinPercent} %)`;
+    return [warning("node", name, `the node ${member.planned}${progress}`, waitForPlan), ...ownFindings(member, view)];
+  }
   if (!isAgentAlive(member, view)) {
     const cause = member.connectionFailure === undefined ? "" : `: ${member.connectionFailure}`;
     const fix = lockoutHint({ ...view, members: [member] }) ?? wayOutOfAbsence(name, view);
     return [down(`the agent is unreachable${cause}`, fix)];
   }
-  const findings = [...(member.findings ?? [noResults]), ...(member.mismatches ?? [])].map((finding) =>
-    withPeerFix(finding, view),
-  );
+  const findings = ownFindings(member, view);
   if (streamsWithoutConnections(member))
     return [warning("node", name, `the standby ${withoutConnectionsText}`, "Wait for that transaction."), ...findings];
   if (member.role === "stopped") {

@@ -7,6 +7,7 @@ import { describeSingleCopy, singleCopy } from "../view/copies.js";
 import type { NodeView } from "../view/node-view.js";
 import { hasVote, healthyPrimary } from "../view/progress.js";
 import type { Diagnosis } from "./diagnosis.js";
+import { describeWritesInMinority } from "./minority.js";
 import { describeOutlook, isAgentAlive, type Outlook, wouldTakeLong } from "./outlook.js";
 
 export interface Problem {
@@ -43,7 +44,10 @@ export function groupByCause(findings: readonly Diagnosis[]): Problem[] {
 
 /** Keep a part's fix if it works while the cause remains. */
 function hasFurtherRemedy(part: Diagnosis, cause: Diagnosis): boolean {
-  return isOutage(part) || (part.check === "node" && part.level === "error" && part.node === cause.node);
+  return (
+    (isOutage(part) && !isPlanned(part)) ||
+    (part.check === "node" && part.level === "error" && part.node === cause.node)
+  );
 }
 
 function isOutage({ node, blocks }: Diagnosis): boolean {
@@ -80,18 +84,38 @@ export function verdictsOf(view: NodeView, outlook: Outlook, problems: readonly 
   const verdicts: DoctorVerdict[] = [];
   const add = (level: DoctorVerdict["level"], text: string) => verdicts.push({ level, text });
 
-  if (outage)
-    add("error", `${mayBeCutOff(view) ? "Writes may have stopped" : "No node accepts writes"}: ${outage.problem}.`);
+  if (outage) add(isPlanned(outage) ? "warning" : "error", describeOutage(outage, view));
   else if (closed) add("error", `Clients may be unable to write: ${describe(closed)}.`);
   if (unrestorable?.level === "error") add("error", `The backups cannot be relied on: ${unrestorable.problem}.`);
-  if (!outlook.ready && outage?.check !== "failover") add("error", describeOutlook(outlook));
-  const other = verdicts.length === 0 ? problems.find(({ level }) => level === "error") : undefined;
+  if (!outlook.ready && outage?.check !== "failover")
+    add(isPlanned(failoverIn(problems)) ? "warning" : "error", describeOutlook(outlook));
+  const other = verdicts.every(({ level }) => level !== "error")
+    ? problems.find(({ level }) => level === "error")
+    : undefined;
   if (other) add("error", `The cluster needs repair: ${describe(other.cause)}.`);
   const single = singleCopy(view);
   if (single && !single.isChosen) add("warning", describeSingleCopy(single));
   if (unrestorable?.level === "warning") add("warning", `Nothing can be restored yet: ${unrestorable.problem}.`);
   if (outlook.ready) add(wouldTakeLong(outlook) ? "warning" : "ok", describeOutlook(outlook));
-  return verdicts;
+  return verdicts.sort(byLevel);
+}
+
+const byLevelName = byOrder("error", "warning", "ok");
+const byLevel = (a: DoctorVerdict, b: DoctorVerdict) => byLevelName(a.level, b.level);
+
+/** The `failover` finding is an error, unless planned work has caused it. */
+function isPlanned(finding: Diagnosis | undefined): boolean {
+  return finding?.check === "failover" && finding.level === "warning";
+}
+
+function failoverIn(problems: readonly Problem[]): Diagnosis | undefined {
+  return problems.flatMap(({ cause, parts }) => [cause, ...parts]).find(({ check }) => check === "failover");
+}
+
+function describeOutage(outage: Diagnosis, view: NodeView): string {
+  if (!view.quorum) return describeWritesInMinority(view);
+  if (isPlanned(outage)) return `Writes are paused: ${outage.problem}.`;
+  return `${mayBeCutOff(view) ? "Writes may have stopped" : "No node accepts writes"}: ${outage.problem}.`;
 }
 
 /**
@@ -104,9 +128,13 @@ export function writesVerdict(view: NodeView, outlook: Outlook, problems: readon
   if (primary === undefined || view.isStopped || view.self.state === "removed" || problems.some(blocksWrites))
     return null;
   const accepts = `${primary.name} accepts writes`;
-  if (!outlook.ready) return { level: "error", text: `${accepts}, but ${describeDanger(view, problems)}.` };
-  return problems.some(({ level }) => level === "error")
-    ? { level: "error", text: `${accepts}, but the cluster has a problem.` }
+  if (!outlook.ready && !isPlanned(failoverIn(problems)))
+    return { level: "error", text: `${accepts}, but ${describeDanger(view, problems)}.` };
+  if (problems.some(({ level }) => level === "error"))
+    return { level: "error", text: `${accepts}, but the cluster has a problem.` };
+  const work = view.members.flatMap(({ name, planned }) => (planned === undefined ? [] : `${name} ${planned}`));
+  return work.length > 0
+    ? { level: "warning", text: `${accepts}, while ${work.join(" and ")}.` }
     : { level: "ok", text: `${accepts}.` };
 }
 
@@ -125,7 +153,7 @@ function describeDanger(view: NodeView, problems: readonly Problem[]): string {
 /** True if the cluster could have a working primary that this node does not hear. */
 function mayBeCutOff(view: NodeView): boolean {
   const primary = view.members.findLast(({ name }) => name === view.primary);
-  return !view.quorum || (view.phase === "steady" && primary !== undefined && !isAgentAlive(primary, view));
+  return view.phase === "steady" && primary !== undefined && !isAgentAlive(primary, view);
 }
 
 /** The primary only passes on the findings about poolers. */

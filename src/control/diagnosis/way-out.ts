@@ -22,6 +22,8 @@ const waysOut = {
   "commits-wait": () => null,
 } satisfies Record<string, (view: NodeView) => string | null>;
 
+export const waitForPlan = "Wait. This is planned work, and ends by itself.";
+
 const outageInPhase: Readonly<Record<NodeView["phase"], Outage>> = {
   empty: "no-candidate",
   steady: "primary-awaited",

@@ -174,6 +174,8 @@ export const coreGossipSchema = s.openObject({
   wantsCopy: flag,
   /** True once the server, or a witness, has been told to stop, and while a vote-only agent awaits its turn to exit. */
   stopping: s.optional(v.boolean()),
+  /** Why the agent is stopping a server that will start again. It is only shown. Absent before 0.10.0. */
+  stopsFor: s.optional(v.picklist(["restart", "switchover", "reinit"])),
   /** From a primary that is restarting in place: how much longer the leader should wait for it. */
   restartWaitMs: s.optional(s.counter),
   scheduledRestart: s.optional(scheduledRestartSchema),

@@ -8,6 +8,7 @@ import { type Advance, noteAdvance } from "./advance.js";
 import { type CommitHistory, noteCommits } from "./commit-history.js";
 import type { Gossip, Reached, WalBound } from "./gossip.js";
 import { type LagHistory, noteLag } from "./lasting-lag.js";
+import { notePlannedStop, type PlannedStop } from "./planned-stop.js";
 
 export interface Heard {
   /** By the receiver's clock. */
@@ -31,6 +32,7 @@ export interface Heard {
   readonly positionAtMs?: Millis | undefined;
   /** When the member last reported a rewind or re-clone in progress, by the receiver's clock. */
   readonly rejoiningAtMs?: Millis | undefined;
+  readonly plannedStop?: PlannedStop | undefined;
   /** When the member last reported a `promotionWait`, on the receiver's clock, and for which token. */
   readonly lastPromotionWait?: { readonly token: Token; readonly atMs: Millis } | undefined;
 }
@@ -66,6 +68,7 @@ export function hear(gossip: Gossip, id: NodeId, all: HeardGossip, receivedAtMs:
     getsNothingSinceMs,
     lag,
     rejoiningAtMs,
+    plannedStop: notePlannedStop(before, gossip, receivedAtMs),
     lastPromotionWait,
   };
 }

@@ -117,6 +117,8 @@ export interface NodeView {
   readonly waitingFor: string | null;
   /** As in the leader's `Gossip`. */
   readonly commitsWait?: boolean;
+  /** The planned work for which there is no primary, such as "a switchover is in progress". Absent before 0.10.0. */
+  readonly planned?: string;
   /** The step at which a live primary is preparing a switchover. */
   readonly switchover?: string;
   /** True while the chosen node's promotion is slow, but advances. */
@@ -184,6 +186,8 @@ export interface MemberView {
   readonly syncState: "async" | "sync" | "quorum" | null;
   readonly tags: Tags;
   readonly maintenance?: Maintenance;
+  /** The planned work for which it does not serve. It follows the name, as in "is restarting". Absent before 0.10.0. */
+  readonly planned?: string;
   /** Milliseconds since this node was last seen: 0 for the responding node, and null if never. */
   readonly lastSeenMs: Millis | null;
   /** As in `Gossip`. */

@@ -11,6 +11,7 @@ import { onOneVersion } from "../../harness/versions.js";
 import { waitFor } from "../../harness/wait.js";
 import { knowsOf, writtenBy } from "../../support/behind.js";
 import { ask, expectOnePromotion, expectSameAnswer, names, settle, standing } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
 import { freezeReceivers } from "../../support/freeze.js";
 import { waitForQuorumSet } from "../../support/quorum.js";
 import { configure, tag } from "../../support/settings.js";
@@ -63,6 +64,7 @@ underLoad("F4: no commit is acknowledged while no standby receives WAL", async (
   await waitForQuorumSet(cluster, 1, 2);
   const before = await standing(cluster);
   const standbys = names(cluster).filter((name) => name !== before.primary);
+  const [asked = ""] = standbys;
   const receivers = await freezeReceivers(cluster, standbys);
   try {
     const frozenMs = performance.now();
@@ -78,9 +80,16 @@ underLoad("F4: no commit is acknowledged while no standby receives WAL", async (
     );
     const acknowledged = load.acknowledged.filter(({ sentMs }) => sentMs >= frozenMs);
     assert.deepEqual(acknowledged, []);
+    // The standbys still count as streaming, so only the primary's own report can show this.
+    const isShown = async () => /one has been unconfirmed/.test((await cluster.node(asked).view()).waitingFor ?? "");
+    await waitFor("a standby to know that commits wait", isShown, deadlineMs);
+    const doctor = await pgReplica(cluster, asked, "doctor");
+    assert.equal(doctor.code, 2);
+    assert.match(doctor.out, /^No node accepts writes: commits wait for 1 of /);
   } finally {
     receivers.thaw();
   }
+  await waitFor("the alarm to end", async () => (await cluster.node(asked).view()).commitsWait !== true, deadlineMs);
   await load.waitForClient(performance.now());
   await settle(load, "none");
   assert.deepEqual(await standing(cluster), before, "the primary stays");

@@ -1,13 +1,17 @@
-// Reloads, restarts in place, scheduled restarts and stops for maintenance. Node a is the primary until the last two tests.
+// Reloads, restarts in place, scheduled restarts and stops for maintenance. Node a is the primary until the last three tests.
 // @long
 
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import pg from "pg";
+import picocolors from "picocolors";
+import { showCluster } from "../../../src/cli/cluster-output.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { diagnose } from "../../../src/control/diagnosis/diagnosis.js";
 import type { OperationBody } from "../../../src/http/operation-body.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
@@ -185,4 +189,40 @@ scenario("a rolling restart keeps other changes out until it is canceled, which 
   } finally {
     await session.end();
   }
+});
+
+scenario("restarts, switchovers and a reinit are shown as planned work, and not as failures", async (cluster) => {
+  const [planned, failures] = [new Set<string>(), new Set<string>()];
+  const look = async (name: string) => {
+    const view = await cluster
+      .node(name)
+      .view()
+      .catch(() => null);
+    // An agent that has just started, or has lost the Raft leader, cannot know what is going on.
+    if (
+      !view?.quorum ||
+      (view.self.state !== "streaming" && view.self.role !== "primary" && view.self.state !== "in recovery")
+    )
+      return;
+    for (const text of [view.planned, ...view.members.map((member) => member.planned)]) planned.add(text ?? "");
+    for (const { level, node, problem, fix } of diagnose(view))
+      if (level === "error" || fix.includes("reinit")) failures.add(`${name} on ${node}: ${problem}`);
+    const list = showCluster(view, { format: "pretty", colors: picocolors.createColors(false) });
+    if (/failover is in progress/.test(list)) failures.add(list);
+  };
+  for (const args of [["restart", "--rolling"], ["switchover"], ["restart", "STANDBY"], ["reinit", "STANDBY"]]) {
+    await cluster.waitForHealthy(deadlineMs);
+    const { primary } = await standing(cluster);
+    const standby = names(cluster).find((name) => name !== primary) ?? "";
+    let isDone = false;
+    const work = succeed(cluster, ...args.map((arg) => arg.replace("STANDBY", standby)), "--yes")
+      .then(() => cluster.waitForHealthy(deadlineMs))
+      .finally(() => {
+        isDone = true;
+      });
+    const hasEnded = () => Promise.all(names(cluster).map(look)).then(() => isDone);
+    await Promise.all([work, waitFor(`${args.join(" ")} to end`, hasEnded, 2 * deadlineMs)]);
+  }
+  assert.deepEqual([...failures], []);
+  for (const text of ["is restarting", "is being re-cloned on request"]) assert(planned.has(text), [...planned].join());
 });

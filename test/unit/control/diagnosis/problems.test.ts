@@ -77,7 +77,7 @@ test("a node without a majority has one problem, which may be its own address", 
   const fenced = { role: "stopped", state: "running" } as const;
   const alone = report({ a: fenced, b: dead, c: dead }, { quorum: false });
   assert.deepEqual(alone.titles, ["error cluster failover"]);
-  assert.match(alone.verdicts[0] ?? "", /^Writes may have stopped: a cannot reach a majority/);
+  assert.match(alone.verdicts[0] ?? "", /^Writes are refused on a: a cannot reach a majority/);
   const moved = report({ a: { ...fenced, findings: [error("address", "a")] }, b: dead, c: dead }, { quorum: false });
   assert.deepEqual(moved.titles, ["error a address"]);
 });
