@@ -333,7 +333,7 @@ export function readView(agent: AgentClient): Promise<NodeView> {
   return agent.call("view");
 }
 
-/** For planning a change. To an agent that has just started, a healthy node would appear to be down. @throws CliError */
+/** For planning a change, or showing the cluster. To an agent that has just started, a healthy node would appear to be down. @throws CliError */
 export function readInformedView(agent: AgentClient): Promise<NodeView> {
   return agent.call("view", { informed: true });
 }

@@ -15,7 +15,7 @@ import {
   withoutConnectionsText,
 } from "../../control/view/progress.js";
 import { pendingChanges } from "../../control/view/versions.js";
-import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
+import { type AgentClient, findAgent, readInformedView, type TargetOptions } from "../client/agent-client.js";
 import { slotsLeftBehind } from "../manage/failover.js";
 import { describeClosedNodes, findClosedNodes, findFailedNodes } from "../node/hba-check.js";
 import { formatted, parseFormat, printable } from "../output/formats.js";
@@ -33,7 +33,7 @@ export async function runExplain(
 ): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
   const agent = await findAgent(flags);
-  const findings = agent.remote ? explain(await readView(agent)) : await explainLocally(agent);
+  const findings = agent.remote ? explain(await readInformedView(agent)) : await explainLocally(agent);
   const rows = findings.map((finding) => ({ ...finding }));
   const pretty = () => findings.map(({ about, text }) => `${terminal.colors.bold(`${about}:`)} ${lines(text)}`);
   terminal.print(formatted(format, findings, [["about", "text"], rows], () => pretty().join("\n")));
@@ -41,7 +41,7 @@ export async function runExplain(
 
 /** On a node's own host its logins are tested again, and a cached login failure must not contradict that test. */
 async function explainLocally(agent: AgentClient): Promise<Finding[]> {
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   const refusals = await admission(view);
   const refresh = async (member: MemberView): Promise<MemberView> =>
     member.findings?.some(({ check }) => check === "login") ? recheck(agent, member) : member;

@@ -1,6 +1,6 @@
 /** `list`, `topology`, `watch`, `history`. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
+import { findAgent, readInformedView, readView, type TargetOptions } from "../client/agent-client.js";
 import { showCluster, showHistory } from "../cluster-output.js";
 import { errorLines } from "../errors.js";
 import { parseFormat } from "../output/formats.js";
@@ -18,7 +18,7 @@ export async function runList(flags: Flags, options: ListOptions, terminal: Term
   const format = parseFormat(flags.format ?? "pretty");
   const show = async (): Promise<string> => {
     const agent = await findAgent(flags);
-    const view = await readView(agent);
+    const view = await readInformedView(agent);
     const text = showCluster(view, { format, colors: terminal.colors, topology: options.topology });
     if (agent.remote && format === "pretty") return `${text}\n (answered by ${view.self.name} at ${agent.where})`;
     return text;

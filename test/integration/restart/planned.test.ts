@@ -8,6 +8,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import pg from "pg";
 import picocolors from "picocolors";
+import { findAgent, readInformedView } from "../../../src/cli/client/agent-client.js";
 import { showCluster } from "../../../src/cli/cluster-output.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
@@ -194,23 +195,23 @@ scenario("a rolling restart keeps other changes out until it is canceled, which 
 scenario("restarts, switchovers and a reinit are shown as planned work, and not as failures", async (cluster) => {
   const [planned, failures] = [new Set<string>(), new Set<string>()];
   const look = async (name: string) => {
-    const view = await cluster
-      .node(name)
-      .view()
+    const view = await findAgent({ socket: cluster.node(name).socketPath })
+      .then(readInformedView)
       .catch(() => null);
-    // An agent that has just started, or has lost the Raft leader, cannot know what is going on.
-    if (
-      !view?.quorum ||
-      (view.self.state !== "streaming" && view.self.role !== "primary" && view.self.state !== "in recovery")
-    )
-      return;
+    // A node that is away itself may not know why, and one without a Raft leader does not know the cluster's state.
+    if (!view?.quorum || view.self.role === "stopped") return;
     for (const text of [view.planned, ...view.members.map((member) => member.planned)]) planned.add(text ?? "");
     for (const { level, node, problem, fix } of diagnose(view))
       if (level === "error" || fix.includes("reinit")) failures.add(`${name} on ${node}: ${problem}`);
     const list = showCluster(view, { format: "pretty", colors: picocolors.createColors(false) });
     if (/failover is in progress/.test(list)) failures.add(list);
   };
-  for (const args of [["restart", "--rolling"], ["switchover"], ["restart", "STANDBY"], ["reinit", "STANDBY"]]) {
+  for (const args of [
+    ["restart", "--rolling"],
+    ["switchover"],
+    ["restart", "STANDBY"],
+    ["reinit", "STANDBY", "--wait"],
+  ]) {
     await cluster.waitForHealthy(deadlineMs);
     const { primary } = await standing(cluster);
     const standby = names(cluster).find((name) => name !== primary) ?? "";
