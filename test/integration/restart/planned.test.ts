@@ -19,6 +19,7 @@ import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { configureHttpToken } from "../../support/http-token.js";
+import { waitForQuorumSet } from "../../support/quorum.js";
 import { fillUnlogged, unloggedRows } from "../../support/unlogged.js";
 
 const { scenario, underLoad } = useCluster({ failoverTimeoutMs: 3000, settings: { max_prepared_transactions: "5" } });
@@ -120,6 +121,8 @@ scenario("the primary writes and restarts while both standbys are stopped for ma
       },
       deadlineMs,
     );
+  // Only in asynchronous mode does a stopped node give up its vote.
+  await succeed(cluster, "config", "set", "pg_replica.synchronous=async", "--yes");
   await succeed(cluster, "maintenance", "on", "b", "--yes");
   await cluster.node("b").stopService();
   await expectVoters("a,c");
@@ -193,6 +196,8 @@ scenario("a rolling restart keeps other changes out until it is canceled, which 
 });
 
 scenario("restarts, switchovers and a reinit are shown as planned work, and not as failures", async (cluster) => {
+  await succeed(cluster, "config", "set", "pg_replica.synchronous=quorum", "--yes");
+  await waitForQuorumSet(cluster, 1, 2);
   const [planned, failures] = [new Set<string>(), new Set<string>()];
   const look = async (name: string) => {
     const view = await findAgent({ socket: cluster.node(name).socketPath })
