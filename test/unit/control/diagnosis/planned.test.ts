@@ -108,7 +108,11 @@ test("a switchover is no failover, unless the primary fails first, or it needs a
 });
 
 test("a cluster that a major upgrade has stopped is planned work, until the operation fails", () => {
-  const plan = { kind: "majorUpgrade", timeoutMs: 1000, steps: [{ action: "convert", node: "a", text: "run pg_upgrade" }] };
+  const plan = {
+    kind: "majorUpgrade",
+    timeoutMs: 1000,
+    steps: [{ action: "convert", node: "a", text: "run pg_upgrade" }],
+  };
   const operation = { id: 1, plan, status: "running", reports: [], updatedAtMs: 0 };
   const during = (change: object) =>
     shown({
