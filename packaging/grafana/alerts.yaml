@@ -129,7 +129,7 @@ groups:
           description: "Run pg_replica doctor for the cause and the fix."
       - alert: PgReplicaReadinessWarnings
         expr: >-
-          max by (cluster, member, check) (pg_replica_findings{level="warning", check!~"node|waiting|copies|loss|streaming|replay|archiver|slotsync"})
+          max by (cluster, member, check) (pg_replica_findings{level="warning", check!~"node|failover|waiting|copies|loss|streaming|replay|archiver|slotsync"})
           unless on (cluster, member) pg_replica_member_maintenance == 1
         for: 15m
         labels: { severity: warning }

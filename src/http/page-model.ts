@@ -48,6 +48,8 @@ export interface PageMember {
   /** True if the member can be promoted. */
   readonly electable: boolean;
   readonly maintenance: boolean;
+  /** As in `MemberView`. */
+  readonly planned?: string;
   readonly tags: readonly string[];
   /** The origin of the member's HTTP endpoint: http://host:port. */
   readonly origin: string | null;
@@ -104,6 +106,8 @@ export interface PageState extends PageCards {
   readonly operation?: OperationBody;
   /** True while that operation has stopped the cluster. */
   readonly isStopped?: boolean;
+  /** As in `NodeView`. */
+  readonly planned?: string;
   /** The step at which a switchover is. */
   readonly switchover?: string;
   readonly scheduled?: NonNullable<NodeView["scheduled"]>;
@@ -168,6 +172,7 @@ export function pageState(fullView: NodeView, takesChanges: boolean, nowMs: numb
     readiness: pageReadiness(view, findings),
     ...(operation && { operation: operationBody(operation) }),
     ...(view.isStopped && { isStopped: true }),
+    ...(view.planned !== undefined && { planned: view.planned }),
     ...(view.switchover !== undefined && { switchover: view.switchover }),
     ...(view.scheduled && { scheduled: view.scheduled }),
     slots: pageSlots(view, findings),
@@ -226,6 +231,7 @@ function pageMember(member: MemberView, members: readonly MemberView[]): PageMem
     ...(member.task !== undefined && { task: member.task }),
     electable: whyNotPromoted(member) === null,
     maintenance,
+    ...(member.planned !== undefined && { planned: member.planned }),
     tags,
     origin: memberOrigin(member),
   };

@@ -1,4 +1,5 @@
 /** Computes the topology diagram's node positions, arrow labels and headline. */
+import { idleRoleTitle } from "../control/view/roles.js";
 import { replicationTree } from "../control/view/tree.js";
 import type { PageMember, PageReadiness, PageState } from "../http/page-model.js";
 
@@ -80,7 +81,7 @@ export function roleText(member: PageMember): string {
     case "witness":
       return "Witness";
     case "stopped":
-      return "Stopped";
+      return idleRoleTitle(member);
     case "standby":
       if (member.isStandbyLeader) return "Standby leader";
       return member.syncState === "quorum" || member.syncState === "sync" ? "Quorum standby" : "Replica";
@@ -91,33 +92,45 @@ export function memberTone(member: PageMember): Tone {
   if (member.role === "primary" || member.isStandbyLeader) return "good";
   // Any state is expected during maintenance.
   if (member.maintenance) return "idle";
+  if (member.planned !== undefined) return "warn";
   if (member.role === "witness") return member.state === "unreachable" ? "bad" : "idle";
   if (member.role === "standby" && member.state === "streaming") return "idle";
   return member.role === "stopped" && (member.state === "stopped" || member.state === "unreachable") ? "bad" : "warn";
 }
 
+/** The label in the header. It names the most urgent fact, and is "healthy" only above a verdict that is all good. */
 export function pill(state: PageState): { readonly text: string; readonly tone: Tone } {
+  const { readiness } = state;
+  const tone = readinessTone(readiness);
+  const alarm = tone === "bad" ? tone : "warn";
   // True whether members are missing or an election has failed. The headline says which.
   if (!state.quorum) return { text: "no Raft leader", tone: "bad" };
   if (isStopped(state)) return { text: "stopped for an operation", tone: "warn" };
+  if (state.planned !== undefined) return { text: "planned work", tone: alarm };
   if (state.phase !== "steady" && state.phase !== "empty") return { text: "failover in progress", tone: "warn" };
   if (state.upstream === undefined) {
     if (!state.writable) return { text: "no primary accepts writes", tone: "bad" };
   } else if (!state.members.some(({ isStandbyLeader }) => isStandbyLeader))
     return { text: "no standby leader", tone: "bad" };
-  else if (state.readiness.findings.some(({ check }) => check === "upstream"))
+  else if (readiness.findings.some(({ check }) => check === "upstream"))
     return { text: "not following the upstream", tone: "warn" };
-  const { readiness } = state;
-  const blocker = readiness.findings.find(({ blocks }) => blocks.includes("writes"));
-  if (blocker) return { text: blocker.check === "waiting" ? "commits are waiting" : "writes may fail", tone: "bad" };
-  const tone = readinessTone(readiness);
-  const alarm = tone === "bad" ? tone : "warn";
+  if (areCommitsWaiting(state)) return { text: "commits are waiting", tone: "bad" };
+  if (readiness.findings.some(blocksWrites)) return { text: "writes may fail", tone: "bad" };
   if (readiness.findings.some(({ check }) => check === "copies")) return { text: "only one copy", tone: alarm };
   if (state.paused) return { text: "failover paused", tone: "warn" };
-  const troubled = state.members.some((member) => memberTone(member) !== "idle" && memberTone(member) !== "good");
-  if (troubled) return { text: "degraded", tone: alarm };
+  const troubled = state.members.filter((member) => memberTone(member) !== "idle" && memberTone(member) !== "good");
+  if (troubled.some(({ planned }) => planned === undefined)) return { text: "degraded", tone: alarm };
+  if (troubled.length > 0 && tone !== "bad") return { text: "planned work", tone: "warn" };
   if (!readiness.ready) return { text: "cannot fail over", tone };
   return { text: { bad: "needs repair", warn: "needs attention", good: "healthy" }[tone], tone };
+}
+
+function blocksWrites({ blocks }: PageReadiness["findings"][number]): boolean {
+  return blocks.includes("writes");
+}
+
+function areCommitsWaiting({ readiness }: PageState): boolean {
+  return readiness.findings.some((finding) => finding.check === "waiting" && blocksWrites(finding));
 }
 
 /** The tone of the worst verdict or problem. A check that could not run does not count. */
@@ -139,19 +152,11 @@ export function headline(state: PageState): string {
   const data = state.members.filter((member) => member.role !== "witness");
   const standbys = data.filter((member) => member.role !== "primary");
   const streaming = standbys.filter((member) => member.state === "streaming").length;
-  const isDown = ({ state: seen }: PageMember) => seen === "unreachable" || seen === "stopped";
-  const gone =
-    sentenceOn(
-      state.members.filter((member) => isDown(member) && !member.maintenance),
-      "down",
-    ) +
-    sentenceOn(
-      state.members.filter(({ maintenance }) => maintenance),
-      "in maintenance",
-    );
+  const gone = absenceText(state);
   if (!state.quorum)
     return `${state.node} ${state.whyNoQuorum ?? "cannot reach a majority of the members"}; this page may be out of date.${gone}`;
   if (isStopped(state)) return `The cluster is stopped for the ${state.operation?.kind ?? "running operation"}.`;
+  if (state.planned !== undefined) return `Planned work: ${state.planned}.`;
   if (state.upstream !== undefined) {
     const leader = state.members.find(({ isStandbyLeader }) => isStandbyLeader);
     const source = leader?.upstream ? ` and streams from ${leader.upstream}` : "";
@@ -171,9 +176,29 @@ export function headline(state: PageState): string {
         return `${state.primary ?? "The primary"} was the last primary and no longer accepts writes.${gone}`;
       const follow = `${streaming} of ${standbys.length} standbys ${standbys.length === 1 ? "is" : "are"} streaming.`;
       const paused = state.paused ? " Automatic failover is paused." : "";
+      if (areCommitsWaiting(state))
+        return `${state.primary} is the primary, but its commits are waiting.${gone}${paused}`;
       return `${state.primary} is the primary, and ${follow}${gone}${paused}`;
     }
   }
+}
+
+/** One sentence for each kind of absence. Without a majority, it may be the reporting node that is cut off. */
+function absenceText({ members, quorum }: PageState): string {
+  const unplanned = members.filter(({ maintenance, planned }) => !maintenance && planned === undefined);
+  const isDown = ({ state }: PageMember) => state === "stopped" || (quorum && state === "unreachable");
+  return [
+    sentenceOn(unplanned.filter(isDown), "down"),
+    sentenceOn(
+      unplanned.filter(({ state }) => !quorum && state === "unreachable"),
+      "unreachable",
+    ),
+    sentenceOn(
+      members.filter(({ maintenance }) => maintenance),
+      "in maintenance",
+    ),
+    ...members.map(({ name, planned }) => (planned === undefined ? "" : ` ${name} ${planned}.`)),
+  ].join("");
 }
 
 /** The primary still accepts writes while it drains. */

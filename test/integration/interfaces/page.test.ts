@@ -249,7 +249,7 @@ scenario("the page follows a failover without a reload", async (cluster) => {
     // Otherwise the failover can begin and end between two updates of the page.
     const trap = await trapPromotion(cluster, [standby, other], "waits");
     await cluster.node(primary).killHost();
-    await sees(page, "#rows tr", /Stopped.*unreachable/);
+    await sees(page, "#rows tr", /Unknown.*unreachable/);
     await sees(page, "#pill", "failover in progress");
     await sees(page, "#outlook", "No node accepts writes");
     await expectAccessible(page, "during the failover");
@@ -257,7 +257,7 @@ scenario("the page follows a failover without a reload", async (cluster) => {
     const next = await cluster.waitForPrimary([standby, other]);
     await sees(page, "#headline", `${next.name} is the primary, and`);
     await sees(page, `#rows tr[data-member=${next.name}]`, "Primary");
-    await sees(page, `#rows tr[data-member=${primary}]`, /Stopped.*unreachable/);
+    await sees(page, `#rows tr[data-member=${primary}]`, /Unknown.*unreachable/);
     await sees(page, "#events li .chip", "Primary chosen");
     await sees(page, "#last-change", `failover from ${primary} to ${next.name}`);
     await sees(page, `#rows tr[data-member=${next.name === standby ? other : standby}]`, /Quorum standby.*streaming/);
@@ -370,6 +370,8 @@ scenario("the page shows scheduled work, and a running operation above the topol
       await restarted;
       await sees(page, "#operation", /Latest operation.*succeeded/s);
       assert(!(await isAboveTopology(page)));
+      const pills = await pillsOf(page);
+      assert(pills.includes("planned work") && !pills.includes("failover in progress"), pills.join(", "));
       await pooler?.stop();
       await sees(page, "#poolers", "none connected");
     },
@@ -394,7 +396,7 @@ scenario("the page reports a lost connection, falls back to another node, and re
     assert(await page.locator("#pause").isDisabled());
     await page.context().unroute(/\/events$/);
     await sees(page, "#from", "the node that served this page is unreachable");
-    await sees(page, `#rows tr[data-member=${standby}]`, /Stopped.*unreachable/);
+    await sees(page, `#rows tr[data-member=${standby}]`, /Unknown.*unreachable/);
     await page.locator("#banner").waitFor({ state: "hidden" });
     cluster.node(standby).startHost();
     await sees(page, "#from", new RegExp(`^reported by ${standby}$`));

@@ -100,6 +100,7 @@ test("a finding of any check and level raises exactly one alert", () => {
   assert.deepEqual(alertsFor({ check: "novel", level: "unknown" }), ["PgReplicaReadinessUnknown"]);
   assert.deepEqual(alertsFor({ check: "loss", level: "warning" }), ["PgReplicaCommitsLost"]);
   assert.deepEqual(alertsFor({ check: "copies", level: "warning" }), ["PgReplicaSingleCopy"]);
+  assert.deepEqual(alertsFor({ check: "failover", level: "warning" }), [], "planned work, which has its own rules");
   for (const check of ["streaming", "replay", "archiver", "slotsync"]) {
     for (const level of ["error", "warning"]) assert.deepEqual(alertsFor({ check, level }), ["PgReplicaStalled"]);
   }

@@ -14,6 +14,7 @@ import {
   modeText,
   pill,
   positionText,
+  roleText,
 } from "../../../src/page/layout.js";
 import { waitFor } from "../../harness/wait.js";
 import { createApp } from "./app.js";
@@ -168,6 +169,7 @@ test("while commits wait, the page says so and does not say that writes are acce
     const state = pageState(primaryView({ ...waiting, paused }), false);
     assert.deepEqual(pill(state), { text: "commits are waiting", tone: "bad" });
     assert.equal(state.readiness.writes, undefined);
+    assert.match(headline(state), /^a is the primary, but its commits are waiting\./);
   }
 });
 
@@ -180,6 +182,38 @@ test("an unreachable member's position is shown as past, and its lag as unknown"
       ["was 0/3000148", "unknown"],
     ],
   );
+});
+
+test("without a majority, the page calls no node stopped or down that may be running", () => {
+  const fenced = fakeMember(1, "a", { role: "stopped", state: "running", leaseRemainingMs: null });
+  const silent = { role: "stopped", state: "unreachable", lastSeenMs: 9000 } as const;
+  const members = [fenced, fakeMember(2, "b", silent), fakeMember(3, "c", silent)];
+  const state = pageState(primaryView({ quorum: false, members }), false);
+  assert.deepEqual(state.members.map(roleText), ["Fenced", "Unknown", "Unknown"]);
+  assert.match(headline(state), /out of date\. b and c are unreachable\.$/);
+});
+
+test("planned work is not shown as a failure, and does not hide one", () => {
+  const silent = { role: "stopped", state: "unreachable", lastSeenMs: 9000 } as const;
+  const [a, b, c] = [
+    fakeMember(1, "a"),
+    fakeMember(2, "b"),
+    fakeMember(3, "c", { ...silent, planned: "is restarting" }),
+  ];
+  const restart = pageState(primaryView({ members: [a, b, c] }), false);
+  assert.deepEqual(pill(restart), { text: "planned work", tone: "warn" });
+  assert.equal(headline(restart), "a is the primary, and 1 of 2 standbys are streaming. c is restarting.");
+  assert.deepEqual(restart.members.map(memberTone), ["good", "idle", "warn"]);
+  const failure = pageState(primaryView({ members: [a, fakeMember(2, "b", silent), c] }), false);
+  assert.deepEqual(pill(failure), { text: "degraded", tone: "bad" });
+
+  const members = [fakeMember(1, "a", { ...silent, planned: "is restarting" }), b, fakeMember(3, "c")];
+  const switchover = pageState(
+    standbyView({ phase: "recruit", planned: "a switchover is in progress", members }),
+    false,
+  );
+  assert.deepEqual(pill(switchover), { text: "planned work", tone: "warn" });
+  assert.equal(headline(switchover), "Planned work: a switchover is in progress.");
 });
 
 test("the time of an event has its date", () => {
