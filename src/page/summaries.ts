@@ -27,7 +27,7 @@ export function poolerSummary({ poolers, node }: PageState): Summary | null {
       lines: [`Run "pg_replica proxy setup" on an application's host to set one up.`],
     };
   }
-  const registered = keys === 1 ? "A pooler key is" : `${keys} pooler keys are`;
+  const registered = keys === 1 ? "A proxy key is" : `${keys} proxy keys are`;
   return {
     status: { text: "none connected", tone: "idle" },
     lines: [`${registered} registered, but no proxy is connected to ${node}.`],
