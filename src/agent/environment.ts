@@ -114,8 +114,6 @@ export interface Network {
   /** @throws unless a member encoded the text for this subject */
   decodePayload(subject: string, text: string): Uint8Array;
   certificateEndMs(): number | null;
-  /** The trusted CAs that pg_replica has created, as PEM text. Empty unless the HTTP endpoint uses TLS. */
-  authorities?(): string;
   /** The CAs with which the members verify one another, as PEM text. Null if they do not require TLS. */
   peerCa?(): string | null;
   /** True if this node's server does not show its clients the certificate that the agent shows its peers. */

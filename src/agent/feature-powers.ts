@@ -45,7 +45,6 @@ export function memberFor(feature: AgentFeature, node: FeatureMember, clock: Clo
       addressesOf: (host) => network.addressesOf(host),
       whyNoPrimary: (dsn) => network.whyNoPrimary(dsn),
       isAuthenticated: () => network.isAuthenticated(),
-      authorities: () => network.authorities?.() ?? "",
       peerCa: () => network.peerCa?.() ?? null,
       servesOtherCertificate: () => network.servesOtherCertificate?.() ?? false,
     },

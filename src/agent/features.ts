@@ -91,7 +91,7 @@ export interface FeatureMember extends NodeContext {
   readonly access: FeatureAccess;
   readonly network: Pick<
     Network,
-    "request" | "addressesOf" | "whyNoPrimary" | "isAuthenticated" | "authorities" | "peerCa" | "servesOtherCertificate"
+    "request" | "addressesOf" | "whyNoPrimary" | "isAuthenticated" | "peerCa" | "servesOtherCertificate"
   >;
   readonly server: Pick<LocalServer, "inspect" | "writeRecord" | "loginRoles">;
   readonly startedAtMs: number;

@@ -4,7 +4,6 @@ import type { HttpTls } from "../../http/server.js";
 import { certificateBlocks } from "../../storage/certificates.js";
 import type { TlsFiles } from "../../transport/credentials.js";
 import { certificateEndMs, describeExpiry } from "../../transport/index.js";
-import { isOwnAuthority, parseCertificates } from "../../transport/pki.js";
 import { describeWithHint } from "../errors.js";
 import type { Logger } from "../runtime/logger.js";
 import { type Credentials, loadCredentials, loadHttpTls, reloadCredentials, reloadHttpTls } from "./credentials.js";
@@ -27,7 +26,6 @@ export class SecretFiles {
   #isLoaded = false;
   /** Cached because it is read several times per lease period. */
   #certificateEndMs: number | null = null;
-  #authorities: string | null = null;
   #peerCa: string | null = null;
   #expiryWarnedAtMs = Number.NEGATIVE_INFINITY;
   /** Serializes reloads of the files. */
@@ -63,20 +61,6 @@ export class SecretFiles {
   /** The expiry of this node's peer certificate, or null if it has none. */
   get certificateEndMs(): number | null {
     return this.#certificateEndMs;
-  }
-
-  /** See `Network.authorities`. */
-  get authorities(): string {
-    if (this.#httpTls === null) return "";
-    try {
-      this.#authorities ??= parseCertificates(String(this.#credentials.tls?.ca ?? ""))
-        .filter(isOwnAuthority)
-        .join("");
-    } catch {
-      // TLS tolerates a damaged certificate after a sound one.
-      this.#authorities = "";
-    }
-    return this.#authorities;
   }
 
   /** Warns at most once a day. Call more often than that. */
@@ -147,7 +131,6 @@ export class SecretFiles {
 
   #use(credentials: Credentials): void {
     this.#credentials = credentials;
-    this.#authorities = null;
     this.#peerCa = null;
     for (const warning of credentials.warnings ?? []) this.#options.log.warning(warning);
     this.#certificateEndMs = credentials.tls === null ? null : certificateEndMs(credentials.tls.cert);

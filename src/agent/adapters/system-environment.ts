@@ -277,7 +277,6 @@ function sockets(
     encodePayload: (subject, data) => encodePayload(files.credentials, subject, data),
     decodePayload: (subject, text) => decodePayload(files.credentials, subject, text),
     certificateEndMs: () => files.certificateEndMs,
-    authorities: () => files.authorities,
     peerCa: () => files.peerCa,
     servesOtherCertificate: () => renewed.servesOtherCertificate,
   };

@@ -319,7 +319,7 @@ function describeBlockers(open: readonly OpenTransaction[], poolers: readonly st
       ({ pid, user, database, application, state, seconds }) =>
         `process ${pid} (user "${user}", database "${database}", application "${application}", ${state}, open for ${seconds} s)`,
     ),
-    ...poolers.map((name) => `pooler ${name}`),
+    ...poolers.map((name) => `proxy ${name}`),
   ];
   const more = all.length - namedSessions;
   return all.slice(0, namedSessions).join(", ") + (more > 0 ? ` and ${more} more` : "");

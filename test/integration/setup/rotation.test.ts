@@ -165,10 +165,10 @@ withMachines("rotating the credentials", () => {
     }
   });
 
-  test("the pooler trusts only the new CA over HTTPS, and a server-ca.crt without it stops a switchover", async () => {
+  test("the proxy trusts only the new CA, and a server-ca.crt without it stops a switchover", async () => {
     const newCa = await a.run(`cat ${files}/ca.crt`);
     const hasOnlyNewCa = async () => {
-      const { ca } = JSON.parse(await a.run(`cat ${pooler}/follow.json`));
+      const { ca } = JSON.parse(await a.run(`cat ${pooler}/follow.json`)).trust;
       return ca.trim() === newCa || String(ca);
     };
     await waitFor("the pooler to drop the old CA", hasOnlyNewCa, 120_000);

@@ -41,7 +41,7 @@ export interface PoolersOptions extends NodeContext, Components {
   readonly server: PoolerSweepOptions["server"] & PoolerCheckOptions["server"];
   /** The agent's start, if that was earlier. */
   readonly startedAtMs?: number;
-  readonly network?: Pick<Network, "authorities" | "peerCa" | "servesOtherCertificate">;
+  readonly network?: Pick<Network, "peerCa" | "servesOtherCertificate">;
   readonly view?: () => NodeView;
   readonly ownNode?: OwnNode | undefined;
   /** Contains the errors of `ownNode`, without which the route to the primary still works. */
@@ -276,7 +276,6 @@ export class Poolers {
     const holder = memberById(state, currentHolder(state) ?? 0);
     const pause = plannedPause(state);
     const fromHolder = holder?.id === this.#options.selfId;
-    const authorities = fromHolder && this.#options.network?.authorities?.();
     const status = this.#status();
     const { trust } = this.offer;
     const check = this.#checkFor(pooler, status);
@@ -294,7 +293,6 @@ export class Poolers {
       ...(pause && { holdMs: pause.holdMs }),
       primary: holder === undefined ? null : serverAddress(holder),
       agents: state.members.flatMap((member) => agentUrl(member) ?? []),
-      ...(authorities && { authorities }),
       ...(trust && { trust }),
       ...(check && { check }),
       servers: state.members.filter(({ kind }) => kind === "data").map(serverAddress),

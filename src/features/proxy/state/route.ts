@@ -55,8 +55,6 @@ export interface Route {
   readonly primary: ServerAddress | null;
   /** The base URLs of the members' HTTP endpoints. */
   readonly agents: readonly string[];
-  /** The certificates of the cluster's own CAs, as PEM text. Only a primary that uses HTTPS sends them, for poolers without `trust`. */
-  readonly authorities?: string | undefined;
   /** Absent if the members do not use TLS. */
   readonly trust?: ClusterTrust | undefined;
   /** Set while the primary waits for this pooler's `CheckAnswer`. */

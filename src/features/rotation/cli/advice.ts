@@ -49,8 +49,6 @@ export function describeWait(status: RotationStatus | null): string {
     ...bullets([
       "Copy that file to every client that verifies the server, as with sslmode=verify-full.",
       `Copy it to server-ca.crt of every proxy that has that file, and reload the proxy. Remember those that are down.${poolers.length > 0 ? ` Connected: ${poolers.join(", ")}.` : ""}`,
-      Object.keys(status?.poolers ?? {}).length > 0 &&
-        "A proxy that reaches the nodes over HTTPS learns the new CA itself. If it is down, set it up again with that file as --cacert.",
       `Give every client that has a certificate from the old CA one from ${rotationFiles.ca} and ${rotationFiles.caKey}.${clients.length > 0 ? ` Connected with the cluster's roles: ${describeClients(clients)}.` : ""}`,
     ]),
   ].join("\n");

@@ -1,28 +1,13 @@
 import assert from "node:assert/strict";
-import { X509Certificate } from "node:crypto";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { rootCertificates } from "node:tls";
 import { Checker } from "../../../../src/features/proxy/cli/controller/checker.js";
-import { withAuthorities } from "../../../../src/features/proxy/cli/controller/saved-settings.js";
 import { PasswordChanges } from "../../../../src/features/proxy/cli/pgbouncer/passwords.js";
-import { createAuthority, generateKey } from "../../../../src/transport/pki.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pooler-"));
 after(() => rmSync(directory, { recursive: true }));
-
-test("a controller adopts the cluster's next CA, drops the former, and keeps any other", async () => {
-  const keyFile = join(directory, "ca.key");
-  writeFileSync(keyFile, generateKey());
-  const create = async () => String(new X509Certificate(await createAuthority(keyFile)));
-  const [old, next] = [await create(), await create()];
-  const other = String(new X509Certificate(rootCertificates[0] ?? ""));
-  assert.equal(withAuthorities(old + other, old + next), other + old + next);
-  assert.equal(withAuthorities(other + old + next, next), other + next);
-  for (const unrelated of [undefined, other, old]) assert.equal(withAuthorities(unrelated, next), unrelated);
-});
 
 test("a pooler blocks a switchover only if it can reach no agent but the primary's", async () => {
   const nodes = ["a", "b", "c"].map((name) => ({ name, agent: name, server: null }));

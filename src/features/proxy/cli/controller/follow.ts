@@ -155,7 +155,7 @@ class Controller {
       try {
         const agent = await agentOnThisMachine(this.#directory, this.#settings.agents);
         const route = agent && (await findRoute({ ...this.#settings, agents: [agent] }).catch(() => null));
-        if (route) this.#updateSettings({ ...route, authorities: undefined });
+        if (route) this.#updateSettings(route);
       } catch (error) {
         this.#logOnce("could not ask this machine's node for the members", error);
       }
@@ -225,9 +225,7 @@ class Controller {
     while (this.#settings.agents.includes(agent)) {
       const { key } = this.#settings;
       try {
-        const { authorities, ...rest } = await poll({ ...report, ...this.#proxy.report }, repeat);
-        // Only a node that the present CA vouches for may name the next one.
-        const route: Route = agent.startsWith("https:") ? { ...rest, authorities } : rest;
+        const route = await poll({ ...report, ...this.#proxy.report }, repeat);
         // A node that lags may still accept a revoked key.
         if (route.fromHolder) this.#revokedKey = null;
         this.#problems.delete(subject);

@@ -4,7 +4,6 @@
  */
 
 import { replaceFileDurably } from "../../../../storage/durable-file.js";
-import { isOwnAuthority, parseCertificates } from "../../../../transport/pki.js";
 import type { Route } from "../../state/route.js";
 import { type ClusterTrust, isSameTrust } from "../../state/trust.js";
 import { type ControllerSettings, poolerPaths, readControllerSettings } from "../directory/files.js";
@@ -45,18 +44,13 @@ export class SavedSettings {
     if (route?.status === "open") {
       const offered = before.trust === undefined ? firstTrust : route.trust;
       const trust = offered === undefined || isSameTrust(offered, before.trust) ? before.trust : offered;
-      this.#current = {
-        ...before,
-        agents: [...route.agents],
-        ca: withAuthorities(before.ca, route.authorities),
-        trust,
-      };
+      this.#current = { ...before, agents: [...route.agents], trust };
     }
-    const { agents, ca, trust } = this.#current;
+    const { agents, trust } = this.#current;
     if (before.trust === undefined && trust !== undefined)
       this.#log("changed to TLS, and now follows only verified members");
-    else if (ca !== before.ca || trust?.ca !== before.trust?.ca) this.#log("updated the cluster's CA certificates");
-    if (ca === saved.ca && agents.join() === saved.agents.join() && isSameTrust(trust, saved.trust)) return true;
+    else if (trust?.ca !== before.trust?.ca) this.#log("updated the cluster's CA certificates");
+    if (agents.join() === saved.agents.join() && isSameTrust(trust, saved.trust)) return true;
     replaceFileDurably(poolerPaths(this.#directory).controller, JSON.stringify(this.#current));
     this.#saved = this.#current;
     return true;
@@ -73,17 +67,4 @@ export class SavedSettings {
     };
     this.#saved = saved;
   }
-}
-
-/**
- * Replaces the CAs that pg_replica created with the `received` ones, and keeps all others. A controller that has none of the
- * received CAs trusts the endpoints for another reason, and is left as it is.
- */
-export function withAuthorities(trusted: string | undefined, received: string | undefined): string | undefined {
-  if (trusted === undefined || received === undefined || trusted === received) return trusted;
-  const before = parseCertificates(trusted);
-  const own = before.filter(isOwnAuthority).map(String);
-  const current = parseCertificates(received).map(String);
-  if (!current.some((pem) => own.includes(pem))) return trusted;
-  return [...before.filter((certificate) => !isOwnAuthority(certificate)), ...current].join("");
 }

@@ -36,7 +36,6 @@ const routeSchema = v.object({
   holdMs: v.optional(v.number()),
   primary: serverSchema,
   agents: v.pipe(v.array(v.pipe(v.string(), v.url())), v.nonEmpty()),
-  authorities: v.optional(v.string()),
   trust: v.optional(trustSchema),
   check: v.optional(
     v.object({
