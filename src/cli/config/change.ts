@@ -1,5 +1,7 @@
 /** The steps that all commands share which change the cluster configuration: preview, confirmation and report. */
 import type { ChangeRequest, ChangeResult } from "../../agent/config/messages.js";
+import { readInformedView } from "../client/agent-client.js";
+import { warnOfCommits } from "../client/preflight.js";
 import { CliError, exitCodes } from "../errors.js";
 import { agentOf, type ChangeFlags } from "../options/options.js";
 import { formatted, parseFormat, printable } from "../output/formats.js";
@@ -18,6 +20,8 @@ export async function runChange(request: ChangeRequest, flags: ConfigChangeFlags
   let result = await send(isDryRun || flags.yes !== true, flags.ifVersion ?? request.base ?? null);
   if (format === "pretty" && result.changed) terminal.print(prettyDifferences(result.differences, terminal));
   for (const warning of result.warnings) terminal.note(printable(`warning: ${warning}`));
+  if (result.changed && (isDryRun || flags.yes !== true))
+    warnOfCommits(await readInformedView(agent), terminal, { config: result.differences });
   if (!isDryRun && flags.yes !== true) {
     if (result.changed) await confirm(terminal, "change the cluster configuration", false);
     // The user agreed to a change of this version only.

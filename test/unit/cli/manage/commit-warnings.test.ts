@@ -8,7 +8,9 @@ const view = primaryView({
   synchronous: "quorum",
   members: [fakeMember(1, "a"), fakeMember(2, "b"), fakeMember(3, "w", { role: "witness", state: "running" })],
 });
-const answers: Readonly<Record<string, unknown>> = { view, pendingRestart: { settings: [], limits: [] } };
+const differences = [{ path: "nodes.b.parameters.pg_replica.tags", before: null, after: "nosync" }];
+const configChange = { changed: true, version: 1, differences, warnings: [], nodes: [] };
+const answers: Readonly<Record<string, unknown>> = { view, configChange, pendingRestart: { settings: [], limits: [] } };
 const later = "2099-01-01T00:00Z";
 
 for (const [command, expected] of [
@@ -22,6 +24,7 @@ for (const [command, expected] of [
   ["switchover", /until a is back, new commits will have a single copy/],
   [`switchover --scheduled ${later}`, /until a is back, new commits will have a single copy/],
   ["failover --candidate b", /until a is back, new commits will have a single copy/],
+  ["config set --node b pg_replica.tags=nosync", /warning: new commits will have a single copy/],
   ["maintenance on b", /acknowledged by a alone/],
 ] as const) {
   test(`"${command}" says what becomes of commits before it asks`, async (t) => {
