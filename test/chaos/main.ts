@@ -84,6 +84,8 @@ async function runRound(
     totals.configChanges += changes.acknowledged.length;
     totals.schemaChanges += workloads.schemaChanges;
     totals.orderedReads += counter?.reads.length ?? 0;
+    totals.terminatedCommits += counter?.terminated.size ?? 0;
+    totals.abandonedRequests += counter?.abandoned ?? 0;
     totals.proxiedCommits += workloads.proxiedCommits;
     const times = timesOf(load, overMs, recoveryMs);
     totals.addTimes(times);

@@ -87,7 +87,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
     failoverTimeoutMs: options.leaseMs,
     settings: {
       log_min_error_statement: "panic",
-      "pg_replica.synchronous": options.mode,
+      ...(options.mode === "async" && { "pg_replica.synchronous": "async" }),
       ...(options.backups && readyToArchive),
       // With the default, no freeze of a server would last long enough to cause a failover.
       "pg_replica.unresponsive_timeout": `${options.leaseMs}ms`,

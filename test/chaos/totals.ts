@@ -49,6 +49,9 @@ export class Totals {
   proxiedCommits = 0;
   /** The reads of the real-time check. */
   orderedReads = 0;
+  /** Its writes that were terminated, or given up by their client, while they waited. */
+  terminatedCommits = 0;
+  abandonedRequests = 0;
   backupJobs = 0;
   /** Rounds in which acknowledged transactions were gone, or refused ones were there. */
   lost = 0;
@@ -94,6 +97,8 @@ export class Totals {
       schemaChanges: this.schemaChanges,
       proxiedCommits: this.proxiedCommits,
       orderedReads: this.orderedReads,
+      terminatedCommits: this.terminatedCommits,
+      abandonedRequests: this.abandonedRequests,
       crashes: this.crashes.found.length,
       crashCauses: this.crashes.found,
       fullCopies: this.fullCopies.found.length,
