@@ -44,11 +44,21 @@ waits_before_record(void)
 	return class == PG_WAIT_LOCK || class == PG_WAIT_EXTENSION;
 }
 
+/*
+ * Neither sign of a shutdown is enough alone. The postmaster's signal can merge with one that is still pending, and the postmaster
+ * goes on if it cannot write its lock file. It signals a background worker for other reasons too.
+ */
 static bool
-must_defer(void)
+is_shutdown(const siginfo_t *info)
+{
+	return (MyProcPort != NULL && info->si_pid == PostmasterPid) || pg_replica_server_is_stopping();
+}
+
+static bool
+must_defer(const siginfo_t *info)
 {
 	return (uint32) pg_replica_published_promise() > 0 && !waits_before_record() && !pg_replica_is_sweeping() &&
-		!pg_replica_server_is_stopping();
+		!is_shutdown(info);
 }
 
 static void
@@ -56,7 +66,7 @@ on_termination(int number, siginfo_t *info, void *context)
 {
 	int			saved_errno = errno;
 
-	if (is_committing && must_defer())
+	if (is_committing && must_defer(info))
 	{
 		is_deferred = true;
 		if (MyProcPort != NULL)

@@ -1,6 +1,8 @@
 // In quorum mode, nothing but a standby's confirmation leads to the acknowledgment of a commit.
 // @postgres 16 18 19
 import assert from "node:assert/strict";
+import { rmSync } from "node:fs";
+import { join } from "node:path";
 import { after, afterEach, before, describe, it } from "node:test";
 import type pg from "pg";
 import { processIsAlive } from "../../harness/server.js";
@@ -344,17 +346,45 @@ describe("waiting for a standby when the server stops", () => {
   it("ends without an acknowledgment on a fast shutdown, for every kind of commit", () =>
     closedBy("SIGINT", /terminated|terminating/));
 
-  it("ends on a fast shutdown, although the backend was terminated before", async () => {
+  /** Returns the PID of a backend that was terminated and still waits, and a session that depends on the lease. */
+  async function terminated(): Promise<{ pid: number; reader: pg.Client }> {
     ({ server, standby } = await createPair());
-    const client = await server.connect();
+    await server.value("CREATE ROLE app LOGIN; GRANT ALL ON t TO app");
+    const [client, reader] = [await server.connect(), await server.connect({ user: "app" })];
     const pid = await backendPid(client);
     await standby.freeze();
     const attempt = new Attempt(client.query(insert("terminated")));
     await waitsForStandby(server, pid);
     await server.value(`SELECT pg_terminate_backend(${pid})`);
     await attempt.failed();
-    process.kill(server.postmasterPid(), "SIGINT");
+    return { pid, reader };
+  }
+
+  it("ends on a fast shutdown, although the backend was terminated before and the lock file is gone", async () => {
+    const { pid } = await terminated();
+    const postmaster = server.postmasterPid();
+    rmSync(join(server.pgdata, "postmaster.pid"));
+    process.kill(postmaster, "SIGINT");
     await waitFor("the end of its process", () => !processIsAlive(pid));
+    standby.thaw();
+    await waitFor("the end of the server", () => !processIsAlive(postmaster));
+  });
+
+  it("can be ended during a smart shutdown, and the remaining sessions do not see the commit", async () => {
+    const { pid, reader } = await terminated();
+    const operator = await server.connect();
+    const readerPid = await backendPid(reader);
+    process.kill(server.postmasterPid(), "SIGTERM");
+    await server.waitForLog(/received smart shutdown request/);
+    await waitFor("the end of its process", async () => {
+      await operator.query("SELECT pg_terminate_backend($1)", [pid]);
+      return !processIsAlive(pid);
+    });
+    const reading = new Attempt(reader.query(row("terminated")));
+    const waits = "SELECT FROM pg_stat_activity WHERE pid = $1 AND wait_event = 'SyncRep'";
+    await waitFor("the read to wait", async () => (await operator.query(waits, [readerPid])).rowCount === 1);
+    standby.thaw();
+    await reading.acknowledged();
   });
 
   it("ends without an acknowledgment on an immediate shutdown, for every kind of commit", () =>
