@@ -33,7 +33,7 @@ may_be_a_member(Oid role, const char *name)
  * SET.
  */
 static const char *
-name_after_commit(void)
+committed_name(void)
 {
 	const struct config_generic *setting = pg_replica_find_setting("application_name");
 
@@ -51,7 +51,7 @@ pg_replica_check_member_name(XactEvent event)
 
 	if (event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE)
 		return;
-	name = name_after_commit();
+	name = committed_name();
 	/* PostgreSQL compares these names without regard to case. */
 	if (name == NULL || pg_strncasecmp(name, PG_REPLICA_MEMBER_PREFIX, strlen(PG_REPLICA_MEMBER_PREFIX)) != 0)
 		return;

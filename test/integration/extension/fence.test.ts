@@ -230,7 +230,7 @@ function parentOf(stat: unknown): string {
 describe("fence: between a commit and its acknowledgment", () => {
   let server: FakeAgentServer;
   before(async () => {
-    server = await (await FakeAgentServer.create()).start();
+    server = await (await FakeAgentServer.create({ "pg_replica.synchronous": "async" })).start();
     await server.makeWritable();
     await server.value("CREATE TABLE t (a int)");
     for (const name of ["p", "q"]) {

@@ -115,6 +115,7 @@ describe("settings", () => {
         "enabled",
         "failover_delay",
         "failover_timeout_ms",
+        "honor_synchronous_commit",
         "http_config_token_file",
         "http_port",
         "http_protect_reads",
