@@ -238,6 +238,9 @@ scenario("a candidate that rejects replication logins or lacks its hook is refus
 
 scenario("a restarted old primary is not a replica until it has been rewound", async (cluster) => {
   const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
+  assert.equal((await pgReplica(cluster, "a", "config", "set", "pg_replica.synchronous=async", "--yes")).code, 0);
+  const notes = async () => (await pgReplica(cluster, "a", "doctor")).out;
+  await waitForMatch(notes, /^Commits have only one copy: the cluster is in asynchronous mode\.$/m);
   // Without replication connections the next commit exists only on a.
   await withLines("a", "pg_hba.conf", "host replication all all reject", async () => {
     await reload("a");
