@@ -4,16 +4,27 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { copyFileSync, renameSync, rmSync } from "node:fs";
+import { copyFileSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { connect, createServer, type Server, type Socket } from "node:net";
+import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
+import { connect as connectTls } from "node:tls";
+import pg from "pg";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
-import { haproxyArguments, writeProxySettings } from "../../../src/features/proxy/cli/directory/haproxy-files.js";
+import { poolerPaths } from "../../../src/features/proxy/cli/directory/files.js";
+import {
+  haproxyArguments,
+  haproxyPaths,
+  type Routing,
+  writeProxySettings,
+} from "../../../src/features/proxy/cli/directory/haproxy-files.js";
 import { clearPendingChanges, savePendingChanges } from "../../../src/features/proxy/cli/directory/pending-changes.js";
 import { defaultProxySettings } from "../../../src/features/proxy/cli/directory/settings.js";
 import { Haproxy, type HaproxyGoal } from "../../../src/features/proxy/cli/haproxy/haproxy.js";
 import { LostServers } from "../../../src/features/proxy/cli/nodes/lost-servers.js";
 import { findProgram } from "../../../src/features/proxy/cli/processes/services.js";
+import { Refuser } from "../../../src/features/proxy/cli/refusal/refuser.js";
+import { selfSignedKeyPair } from "../../../src/features/proxy/cli/setup/generate.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 
@@ -37,9 +48,11 @@ async function startProxy(context: TestContext, admit: readonly string[] = []) {
   };
   install();
   let stop = async () => {};
+  let log = "";
   const restart = async () => {
     await stop();
-    const child = spawn(`${directory}/haproxy`, haproxyArguments(directory), { stdio: "ignore" });
+    const child = spawn(`${directory}/haproxy`, haproxyArguments(directory), { stdio: ["ignore", "ignore", "pipe"] });
+    child.stderr.on("data", (data) => (log += data));
     const exited = once(child, "exit");
     stop = async () => {
       child.kill("SIGTERM");
@@ -61,8 +74,9 @@ async function startProxy(context: TestContext, admit: readonly string[] = []) {
   const haproxy = new Haproxy(directory, (text) => (reloads += Number(text.startsWith("reloaded"))));
   const admitted = [{ network: "127.0.0.0/8", kind: "admitted" }] as const;
   /** Knows only the nodes that it names. */
-  const goal = (primary: string, ...read: string[]): HaproxyGoal => ({
+  const goal = (primary: string, ...read: string[]): HaproxyGoal & { readonly routing: Routing } => ({
     held: [],
+    refuses: false,
     routing: {
       servers: servers.filter(({ name }) => [primary, ...read].includes(name)),
       targets: { primary: [primary], read },
@@ -91,16 +105,20 @@ async function startProxy(context: TestContext, admit: readonly string[] = []) {
     convergeUntil,
     reloadWith,
     reloads: () => reloads,
+    waitForLog: (line: RegExp) => waitFor(`HAProxy to log ${line}`, () => line.test(log) || log),
   };
 }
 
 /** `server` is the name of the first server that answers. */
-async function open(port: number): Promise<{ socket: Socket; server: Promise<string> }> {
+async function open(
+  port: number,
+  packet: Buffer | string = "any startup packet",
+): Promise<{ socket: Socket; server: Promise<string> }> {
   const socket = connect(port, "127.0.0.1").on("error", () => {});
   const server = new Promise<string>((resolve) => {
     socket.once("data", (data) => resolve(String(data))).once("close", () => resolve("none"));
   });
-  await new Promise((resolve) => socket.write("hello", resolve));
+  await new Promise((resolve) => socket.write(packet, resolve));
   return { socket, server };
 }
 
@@ -240,6 +258,84 @@ test("HAProxy is not reloaded for new listeners while proxy setup is about to re
   clearPendingChanges(directory);
   await haproxy.converge(goal("a", "c"));
   assert.equal(reloads(), 1);
+});
+
+test("a client that gives up while it waits is not logged as admitted", async (context) => {
+  const { haproxy, goal, primaryPort, waitForLog } = await startProxy(context);
+  await haproxy.converge({ ...goal("a", "c"), held: ["primary"] });
+  (await open(primaryPort)).socket.end();
+  await waitForLog(/on the primary address .* was dropped (while it waited for a primary|before a node accepted it)/);
+});
+
+const cancelRequest = Buffer.from("0000001004d2162e0000000100000002", "hex");
+
+test("a cancel request goes to the last target while sessions wait, and does not wait for a lost one", async (context) => {
+  const { haproxy, goal, primaryPort, readPort, listening, waitForLog } = await startProxy(context);
+  const cancel = async (port: number) => (await open(port, cancelRequest)).server;
+  assert.equal(await cancel(primaryPort), "none");
+  await haproxy.converge(goal("a", "b", "c"));
+  assert.equal(await cancel(readPort), await (await open(readPort)).server);
+  await haproxy.converge({ ...goal("a", "a"), held: ["primary", "read"] });
+  const held = await open(primaryPort);
+  assert.deepEqual([await cancel(primaryPort), await cancel(readPort)], ["a", "a"]);
+  listening.get("a")?.close();
+  assert.equal(await cancel(primaryPort), "none");
+  await waitForLog(/node a, .* was dropped because its cancel request could not be delivered/);
+  await haproxy.converge(goal("b", "c"));
+  assert.deepEqual([await held.server, await cancel(primaryPort)], ["b", "b"]);
+  await waitForLog(/client 127.0.0.1 on the primary address \(node b, from port \d+\) was admitted/);
+});
+
+test("without a primary, waiting and new clients get 57P03, with or without TLS, until there is a target", async (context) => {
+  const { haproxy, goal, directory, primaryPort, readPort, waitForLog } = await startProxy(context);
+  const { cert, key } = selfSignedKeyPair();
+  writeFileSync(poolerPaths(directory).cert, cert);
+  writeFileSync(poolerPaths(directory).key, key);
+  for (const server of new Refuser(directory, () => "the reason").listen(assert.fail))
+    context.after(() => server.close());
+  const isRefused = (ssl: pg.ClientConfig["ssl"]) =>
+    assert.rejects(new pg.Client({ host: "127.0.0.1", port: primaryPort, user: "app", ssl }).connect(), {
+      severity: "FATAL",
+      code: "57P03",
+      message: "the reason",
+    });
+  const waiting = await open(primaryPort, Buffer.from("0000000804d21630", "hex"));
+  await haproxy.converge({ held: [], routing: null, refuses: true });
+  assert.equal(await waiting.server, "N", "GSSAPI encryption is declined");
+  waiting.socket.write(Buffer.from("000000090003000000", "hex"));
+  assert.match(String(await once(waiting.socket, "data")), /^E.*\0C57P03\0/s);
+
+  await haproxy.converge({ ...goal("a", "c"), held: ["primary"], refuses: true });
+  await isRefused(false);
+  await isRefused({ ca: readFileSync(poolerPaths(directory).cert) });
+  const direct = connectTls({ host: "127.0.0.1", port: primaryPort, ca: cert, ALPNProtocols: ["postgresql"] });
+  direct.write(Buffer.from("000000090003000000", "hex"));
+  assert.match(await text(direct), /\0C57P03\0/);
+  assert.equal(await (await open(primaryPort, "GET / HTTP/1.1\r\n\r\n")).server, "none");
+  assert.equal(await (await open(readPort)).server, "c");
+  await waitForLog(/on the primary address .* was refused because no primary is available/);
+
+  await haproxy.converge({ ...goal("a", "c"), held: ["primary"] });
+  const held = await open(primaryPort);
+  await haproxy.converge(goal("b", "c"));
+  assert.equal(await held.server, "b");
+});
+
+test("an HAProxy that still has the servers and backends of 0.9.0 is directed, and reloaded", async (context) => {
+  const { haproxy, goal, directory, primaryPort, restart, reloadWith } = await startProxy(context);
+  const { config } = haproxyPaths(directory);
+  const added = /^.*(use_backend|NO_PRIMARY unix).*\n|^backend .*\n( .*\n)*/gm;
+  writeFileSync(
+    config,
+    readFileSync(config, "utf8")
+      .replace(added, "")
+      .replace(/description .*/, "description old"),
+  );
+  await restart();
+  await haproxy.converge({ ...goal("a", "c"), held: ["primary"], refuses: true });
+  const held = await open(primaryPort);
+  await reloadWith(goal("b", "c"));
+  assert.deepEqual([await held.server, await (await open(primaryPort, cancelRequest)).server], ["b", "b"]);
 });
 
 test("a server counts as lost after more than 10 s without a connection, and until the next one", async () => {

@@ -1,4 +1,5 @@
-// A short outage gives the clients of the generated HAProxy and PgBouncer no error. bench/hiccups.sh measures their wait.
+// A short outage gives the clients of the generated HAProxy and PgBouncer no error, and a long one tells them why.
+// bench/hiccups.sh measures their wait.
 // @long
 
 import assert from "node:assert/strict";
@@ -8,10 +9,10 @@ import { after } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import pg from "pg";
-import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
+import { patienceMs } from "../../../src/features/proxy/state/outage.js";
 import { serversIn, titleOf } from "../../../src/postgres/os/processes.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { bindir } from "../../harness/installation.js";
@@ -21,10 +22,11 @@ import { isolation } from "../../lab/cuts.js";
 import { inLab } from "../../lab/in-lab.js";
 import { outside } from "../../lab/network.js";
 import { ask, names, standing } from "../../support/checks.js";
-import { pgReplica } from "../../support/commands.js";
+import { command, pgReplica } from "../../support/commands.js";
 import { debianProgram } from "../../support/debian-programs.js";
 import { freezeHost } from "../../support/freeze.js";
 import { startHaproxy } from "../../support/haproxy.js";
+import { trapPromotion } from "../../support/promotion-trap.js";
 import { setFailoverDelay } from "../../support/settings.js";
 
 interface Route {
@@ -88,6 +90,11 @@ async function startClients({ name, config, sql }: Route): Promise<() => Promise
     await Promise.all([long.end(), busy.end()]);
     return errors;
   };
+}
+
+function psql({ host, port, user, password }: pg.ClientConfig, options: string) {
+  const dsn = `host=${host} port=${port} user=${user} dbname=postgres ${options}`;
+  return promisify(execFile)(`${bindir}/psql`, ["-wX", dsn, "-c", "SELECT"], { env: { PGPASSWORD: String(password) } });
 }
 
 function pauseHosts(nodes: readonly DemoNode[]): () => void {
@@ -154,27 +161,50 @@ inLab("proxies during short outages", () => {
     for (const client of [...(await waiting), ...(await Promise.all(poolers.map(begin)))]) await client.end();
   });
 
-  scenario("PgBouncer stops reporting a read-only server when the fenced primary opens again", async (cluster) => {
+  scenario("without a majority, clients are told so, and get no error once the primary is back", async (cluster) => {
     const primary = await cluster.waitForPrimary(names(cluster));
     routes ??= await startProxies(cluster, primary);
+    const proxy = poolers[0] ?? assert.fail();
+    const [early, late] = [[], []] as [pg.Client[], pg.Client[]];
+    const idle = await Promise.all(poolers.map(({ config }) => session(config, "SELECT")));
+    for (const clients of [early, late])
+      for (const { config } of poolers) clients.push(await session({ ...config, application_name: "own" }, "SELECT"));
+    const direct = proxy.through(proxy.primaryPort);
+    const reason = /no primary, because a majority of its nodes cannot be reached/;
+    const isRefused = (attempt: Promise<unknown>) => assert.rejects(attempt, { code: "57P03", message: reason });
+    const before = proxy.log.length;
     const heal = await cutOff(cluster.nodes.filter((node) => node !== primary));
     try {
-      for (const { config } of poolers) {
-        const isFenced = async () =>
-          (await withClient(config, (client) => client.query("SHOW transaction_read_only"))).rows[0]
-            .transaction_read_only === "on";
-        await waitFor("a pooled client to reach the fenced server", isFenced, 90_000, 500);
-      }
+      const isHeld = () => proxy.log.includes("new sessions wait", before) && poolers.every(({ isPaused }) => isPaused);
+      await waitFor("the proxies to keep their clients waiting", isHeld, 30_000);
+      // PgBouncer has a code of its own for a failed login, and its recent versions add the reason.
+      const isLoginRefused = ({ config }: TestPooler) =>
+        assert.rejects(session(config, "SELECT"), /majority|server login has been failing|query_wait_timeout/);
+      await Promise.all([
+        isRefused(session(direct, "SELECT")),
+        ...early.map((client) => isRefused(client.query("SELECT"))),
+        ...poolers.map(isLoginRefused),
+      ]);
+      await Promise.all(late.map((client) => isRefused(client.query({ name: "one", text: "SELECT $1", values: [1] }))));
+      await Promise.all(poolers.map(isLoginRefused));
+      for (const mode of ["require", "prefer", "disable"])
+        await assert.rejects(psql(direct, `sslmode=${mode}`), reason);
+      assert.match(proxy.log.slice(before), /refusing the clients .* majority.* was refused because no primary is/s);
+      // The server is fenced only after this cluster's long lease_wait.
+      const reads = async () => (await proxy.serverPort(proxy.through(proxy.readPort))) === primary.port;
+      await waitFor("the read address to lead to the fenced server", reads, 60_000, 500);
     } finally {
+      for (const pooler of poolers) pooler.log = "";
       await heal();
     }
-    for (const { port } of poolers) {
-      const dsn = `host=127.0.0.1 port=${port} user=${cluster.user} dbname=postgres target_session_attrs=read-write`;
-      const env = { PGPASSWORD: cluster.password };
-      const connects = () =>
-        promisify(execFile)(`${bindir}/psql`, ["-wX", dsn, "-c", "SELECT"], { env }).then(() => true);
-      await waitFor("a client that asks for a writable server to get in", connects, 30_000, 250);
-    }
+    await cluster.waitForHealthy();
+    await waitFor("the proxies to serve", () => poolers.every(({ log }) => /serving node/.test(log)), 30_000);
+    // PgBouncer rejects new clients until one of its own logins has succeeded.
+    const hasLoggedIn = ({ log }: TestPooler) => /no such user/.test(log);
+    await waitFor("the controllers to renew the password lookups", () => poolers.every(hasLoggedIn), 30_000);
+    for (const client of idle) await client.query("INSERT INTO written DEFAULT VALUES").finally(() => client.end());
+    for (const config of [direct, ...poolers.map((one) => one.config)])
+      await psql(config, "target_session_attrs=read-write");
   });
 
   scenario("HAProxy moves clients that are connecting to a silent primary to its successor", async (cluster) => {
@@ -189,4 +219,34 @@ inLab("proxies during short outages", () => {
     );
     await Promise.all(writes).finally(heal);
   });
+
+  scenario(
+    "clients wait for the slow promotion after force-quorum, and never reach the server in recovery",
+    async (cluster) => {
+      const survivor = await cluster.waitForPrimary(names(cluster));
+      routes ??= await startProxies(cluster, survivor);
+      const proxy = poolers[0] ?? assert.fail();
+      proxy.log = "";
+      await proxy.ensureRunning();
+      const trap = await trapPromotion(cluster, [survivor.name], "waits");
+      const pooled = await session(proxy.config, "SELECT");
+      const direct = proxy.through(proxy.primaryPort);
+      await Promise.all(cluster.nodes.map((node) => node.killHost()));
+      await waitFor("a refusal", () => /refusing the clients .* cannot reach any node/.test(proxy.log), 60_000);
+      await assert.rejects(session(direct, "SELECT"), { code: "57P03", message: /cannot reach any node/ });
+
+      const forced = await command(cluster, "force-quorum", "-D", survivor.pgdata, "--bindir", cluster.bindir, "--yes");
+      assert.equal(forced.code, 0, forced.err);
+      proxy.log = "";
+      survivor.startHost();
+      await waitFor("the promotion to begin", async () => (await trap.caught()) !== null, 60_000);
+      await waitFor("the proxy to wait for it", () => proxy.isPaused && /new sessions wait/.test(proxy.log), 30_000);
+      const sql = "SELECT 1 / (NOT pg_is_in_recovery())::int";
+      const served = Promise.all([session(direct, sql).then((client) => client.end()), pooled.query(sql)]);
+      await Promise.race([served.then(() => assert.fail("served too early")), sleep(patienceMs + 1000)]).finally(
+        trap.thaw,
+      );
+      await served.finally(() => pooled.end());
+    },
+  );
 });

@@ -17,6 +17,7 @@ import { parseConninfo } from "../../../postgres/client/conninfo.js";
 import type { NodeId } from "../../../raft/types.js";
 import { Queue } from "../../../storage/queue.js";
 import { poolerKeyId } from "../state/keys.js";
+import { type Outlook, outlookOf } from "../state/outage.js";
 import { plannedPause } from "../state/pause.js";
 import {
   type CheckRequest,
@@ -248,7 +249,12 @@ export class Poolers {
 
   #revision(status = this.#status()): string {
     const { driver, ownNode } = this.#options;
-    return `${driver.status().applied} ${status} ${this.#check.id} ${this.offer.revision} ${ownNode?.revision ?? 0} ${ownNode?.rulesId ?? ""}`;
+    return `${driver.status().applied} ${status} ${this.#outlook()} ${this.#check.id} ${this.offer.revision} ${ownNode?.revision ?? 0} ${ownNode?.rulesId ?? ""}`;
+  }
+
+  #outlook(): Outlook {
+    const { state, gossip, clock } = this.#options;
+    return outlookOf({ state: state(), gossip, now: clock.now() });
   }
 
   #status(): Route["status"] {
@@ -289,6 +295,7 @@ export class Poolers {
       applied: this.#options.driver.status().applied,
       fromHolder,
       status,
+      outlook: this.#outlook(),
       ...(state.durability.inForce !== null && { isQuorum: true }),
       ...(pause && { holdMs: pause.holdMs }),
       primary: holder === undefined ? null : serverAddress(holder),

@@ -1,10 +1,9 @@
 /**
  * Where poolers send their clients. Every node describes the route as it knows it, and a pooler acts on the best current
- * description. There is no "resume" message that could be lost: a pause lasts only while some node keeps asking for it,
- * or, if an operation stops all servers, for the time that it has stated.
+ * description. There is no "resume" message that could be lost: a pause ends when the primary is next seen to be writable.
  *
- * Quorum mode is the exception. A new session on a fenced server would read stale data, so the pooler also pauses when
- * nothing has shown for some time that the primary is writable.
+ * A former primary may be fenced, or may have restarted as a standby. So a pause never ends by itself, and the pooler also pauses
+ * when nothing has shown for some time that the primary is writable. See outage.ts for how long the clients wait.
  */
 
 import type { HbaRule } from "../../../control/hba/rules.js";
@@ -12,21 +11,27 @@ import { compareTokens, type Token, tokensEqual } from "../../../control/values/
 import type { ProxyAddresses } from "../../../control/view/node-view.js";
 import type { Millis } from "../../../raft/types.js";
 import type { StandbyClients } from "./keeping-up.js";
+import { Outage, type Outlook } from "./outage.js";
 import type { ClusterTrust } from "./trust.js";
 
 /** Within this time an agent answers a pooler's request, or says that nothing has changed. */
 export const routePollMs = 1500;
 /** Agents and poolers disregard each other after this much silence. */
 export const routeExpiryMs = 3000;
-/** The longest pause in asynchronous mode while the cluster has no writable primary, unless the last one is down. */
+/** The time that a planned pause allows for the start of the servers. */
 export const holdLimitMs = 30_000;
 /**
- * How long quorum mode trusts a primary that was seen to be writable. This outlasts a short outage, but ends before the default
+ * How long a proxy trusts a primary that was seen to be writable. This outlasts a short outage, but ends before the default
  * pg_replica.lease_wait, after which the server may be fenced.
  */
 export const writableForMs = 9000;
 /** The shortest pg_replica.lease_wait that outlasts `writableForMs`, with a second for the proxy to pause. */
 export const neededLeaseWaitMs = writableForMs + 1000;
+/**
+ * How long the read address waits for a primary that was seen to be writable. By then the server is fenced, whereas a session that
+ * began during the lapse would end with an error.
+ */
+export const readHoldMs = neededLeaseWaitMs + 3000;
 
 export interface ServerAddress {
   readonly name: string;
@@ -48,10 +53,12 @@ export interface Route {
   readonly fromHolder: boolean;
   /** `drain`: the primary waits for the pooler to pause. `hold`: no primary accepts new transactions. */
   readonly status: "open" | "drain" | "hold";
-  /** Set during a planned pause. It replaces `holdLimitMs`, and the hold then also lasts while no node answers. */
+  /** Set during a planned pause. Clients get no error for this long, even while no node answers. */
   readonly holdMs?: Millis | undefined;
-  /** Set while quorum mode is in force. */
+  /** Set while quorum mode is in force. Only a controller of 0.9.0 reads it. */
   readonly isQuorum?: boolean | undefined;
+  /** Absent in 0.9.0. */
+  readonly outlook?: Outlook | undefined;
   readonly primary: ServerAddress | null;
   /** The base URLs of the members' HTTP endpoints. */
   readonly agents: readonly string[];
@@ -176,16 +183,18 @@ export interface PoolerGoal {
   readonly isPlanned?: true;
   /** Set if the primary's own agent says that it is open. Other nodes still say so for a while after it has crashed. */
   readonly isConfirmed?: true;
-  /**
-   * Set if there is still no primary at the end of a hold. The read address then stops waiting for one. In asynchronous mode, so
-   * does the pooler, if its server accepts logins.
-   */
+  /** Set if the primary has not been writable for `readHoldMs`. The read address then stops waiting for one. */
   readonly isHoldOver?: true;
+  /** Set if the clients that would wait are to get an error with this text instead. */
+  readonly refusal?: string;
   /** The access rules for the pooler's clients. If absent, it keeps those that it has. */
   readonly rules?: readonly RouteRule[] | undefined;
   /** Changes whenever the server may have stopped admitting a login for which the pooler has connections. */
   readonly revocations?: number;
 }
+
+/** `running`: the server cannot be asked, as when it refuses the login. That prolongs the trust in it, but ends no pause. */
+export type ProbeResult = "writable" | "not-writable" | "running";
 
 /** A pooler's knowledge of the cluster. */
 export class RouteTable {
@@ -195,10 +204,11 @@ export class RouteTable {
   #newestAtMs: Millis = 0;
   /** A standby that is cut off or has just started may name a former primary, so at first its word alone is not enough. */
   #trustsStandbysAtMs: Millis = Number.POSITIVE_INFINITY;
-  #holdSinceMs: Millis | null = null;
+  #plannedSinceMs: Millis | null = null;
+  readonly #outage = new Outage();
   /** The planned hold that is in force. */
   #planned: { readonly applied: number; readonly holdMs: Millis } | null = null;
-  /** In quorum mode, the last primary that a route has named, when it was last seen to be writable, and the last hold for it. */
+  /** The last primary that a route has named, when it was last seen to be writable, and the last hold for it. */
   #watched: { readonly token: Token; readonly primary: ServerAddress; writableAtMs: Millis; heldAtMs?: Millis } | null =
     null;
 
@@ -217,25 +227,27 @@ export class RouteTable {
   }
 
   /** A standby's word counts only for a new primary, because a standby without a majority goes on naming the last one. */
-  #watch({ isQuorum, status, primary, token, fromHolder }: Route, now: Millis): void {
-    if (!isQuorum) this.#watched = null;
-    else if (primary === null) return;
-    else if (status === "hold")
-      this.#watched = { ...(this.#watched ?? { token, primary, writableAtMs: now }), heldAtMs: now };
-    else if (fromHolder || !tokensEqual(token, this.#watched?.token ?? null))
+  #watch({ status, primary, token, fromHolder }: Route, now: Millis): void {
+    // After force-quorum, an open route may name no primary.
+    if (status === "hold" || primary === null) {
+      const watched = this.#watched ?? (primary && { token, primary, writableAtMs: now });
+      this.#watched = watched && { ...watched, heldAtMs: now };
+    } else if (fromHolder || !tokensEqual(token, this.#watched?.token ?? null))
       this.#watched = { token, primary, writableAtMs: now };
   }
 
-  /** In quorum mode, the primary whose agent is silent. The pooler must ask that server itself, and call `probed`. */
+  /** The primary whose agent is silent. The pooler must ask that server itself, and call `probed`. */
   serverToProbe(now: Millis): ServerAddress | null {
     const route = this.best(now);
     return route?.fromHolder || route?.status === "hold" ? null : (this.#watched?.primary ?? null);
   }
 
   /** @param primary a result of `serverToProbe` @param askedAtMs when the probe began */
-  probed(primary: ServerAddress, isWritable: boolean, askedAtMs: Millis): void {
+  probed(primary: ServerAddress, result: ProbeResult, askedAtMs: Millis): void {
     const watched = this.#watched;
-    if (watched?.primary === primary) watched.writableAtMs = isWritable ? askedAtMs : Number.NEGATIVE_INFINITY;
+    if (watched?.primary !== primary) return;
+    if (result === "not-writable") watched.writableAtMs = Number.NEGATIVE_INFINITY;
+    else if (result === "writable" || !this.#goalOfPrimary(askedAtMs).paused) watched.writableAtMs = askedAtMs;
   }
 
   /**
@@ -274,41 +286,53 @@ export class RouteTable {
   }
 
   goal(now: Millis): PoolerGoal {
-    const goal = this.#goalOfRoutes(now);
-    if (this.#watched === null || (goal.paused && goal.isPlanned)) return goal;
-    const { writableAtMs, heldAtMs } = this.#watched;
-    if (now - writableAtMs < writableForMs) {
-      // Neither silence nor a standby ends a hold. A primary that restarts in place accepts logins before it has opened.
-      const isHeld = heldAtMs !== undefined && heldAtMs >= writableAtMs;
-      return isHeld && !goal.paused ? { paused: true, primary: null, isHolderAlive: true } : goal;
+    const goal = this.#goalOfPrimary(now);
+    const isPlanned = goal.paused && goal.isPlanned;
+    this.#outage.served(isPlanned ? now : (this.#watched?.writableAtMs ?? Number.NEGATIVE_INFINITY));
+    if (isPlanned || goal.primary !== null) {
+      this.#outage.end();
+      return goal;
     }
+    const answers = [...this.#answers.values()].filter(({ atMs }) => now - atMs < routeExpiryMs);
+    const outlooks = answers.map(({ route }) => route.outlook);
+    const refusal = this.#outage.refusal(outlooks, now);
+    return refusal === null ? goal : { ...goal, refusal };
+  }
+
+  #goalOfPrimary(now: Millis): PoolerGoal {
+    const goal = this.#goalOfRoutes(now);
+    if (this.#watched === null || goal.isPlanned) return goal;
+    const { primary, writableAtMs, heldAtMs } = this.#watched;
     // Without `isHolderAlive`, the pause no longer spares the logins that wait for the lease.
-    const isHolding = goal.paused && goal.primary === null;
-    return { paused: true, primary: null, ...(!isHolding && { isHoldOver: true }) };
+    if (now - writableAtMs >= writableForMs)
+      return { paused: true, primary: null, ...(now - writableAtMs >= readHoldMs && { isHoldOver: true }) };
+    if (goal.paused) return goal;
+    // Neither silence nor a standby ends a hold. A primary that restarts in place accepts logins before it has opened.
+    if (heldAtMs !== undefined && heldAtMs >= writableAtMs) return { paused: true, primary: null, isHolderAlive: true };
+    return { ...goal, primary: goal.primary ?? primary };
   }
 
   #goalOfRoutes(now: Millis): PoolerGoal {
     const route = this.best(now);
+    const isPlanned = () => now - (this.#plannedSinceMs ?? now) < (this.#planned?.holdMs ?? 0);
     // A node that has not learned of the pause, as just after its start, cannot end it.
-    if (this.#planned !== null && (route === undefined || route.applied < this.#planned.applied)) {
-      if (now - (this.#holdSinceMs ?? now) < this.#planned.holdMs)
-        return { paused: true, primary: null, isPlanned: true };
-    }
+    if (isPlanned() && (route === undefined || route.applied < (this.#planned?.applied ?? 0)))
+      return { paused: true, primary: null, isPlanned: true };
     this.#planned = null;
     if (route === undefined) return { paused: false, primary: null };
     if (route.status === "hold") {
-      this.#holdSinceMs ??= now;
-      if (route.holdMs !== undefined) this.#planned = { applied: route.applied, holdMs: route.holdMs };
-      const paused = now - this.#holdSinceMs < (route.holdMs ?? holdLimitMs);
+      if (route.holdMs !== undefined) {
+        this.#plannedSinceMs ??= now;
+        this.#planned = { applied: route.applied, holdMs: route.holdMs };
+      }
       return {
-        paused,
+        paused: true,
         primary: null,
-        ...(!paused && { isHoldOver: true }),
         ...(route.fromHolder && { isHolderAlive: true }),
-        ...(this.#planned !== null && { isPlanned: true }),
+        ...(isPlanned() && { isPlanned: true }),
       };
     }
-    this.#holdSinceMs = null;
+    this.#plannedSinceMs = null;
     return { paused: route.status === "drain", primary: route.primary, ...(route.fromHolder && { isConfirmed: true }) };
   }
 }

@@ -31,8 +31,10 @@ test("a proxy applies the rules of the node that it routes to, and holds reads o
   const server = (name: string) => ({ name, host: "10.0.0.9", port: 5432 });
   const follow = (name: string, status: "open" | "hold") =>
     routes.follow({ status, primary: server(name), servers: ["a", "b"].map(server) });
-  const goal = (...readable: string[]) =>
-    routes.goal(defaultProxySettings, { paused: true }, readable) ?? assert.fail();
+  const goal = (...readable: string[]) => {
+    const { held, routing } = routes.goal(defaultProxySettings, { paused: true }, readable);
+    return { held, routing: routing ?? assert.fail() };
+  };
   routes.heard({ node: { name: "a", isReadable: false, rules: parse(["host all all all"]) } });
   routes.heard({
     node: { name: "b", isReadable: true, rules: parse([`host all all ${source}/32 trust`, "host all all all"]) },
@@ -40,7 +42,14 @@ test("a proxy applies the rules of the node that it routes to, and holds reads o
   follow("a", "open");
   follow("b", "hold");
   assert.deepEqual([goal().held, goal().routing.targets], [["primary", "read"], { primary: ["a"], read: ["a"] }]);
-  assert.deepEqual(routes.goal(defaultProxySettings, { paused: true, isHoldOver: true }, [])?.held, ["primary"]);
+  assert.deepEqual(routes.goal(defaultProxySettings, { paused: true, isHoldOver: true }, []).held, ["primary"]);
+  const withLostPrimary = routes.goal(
+    defaultProxySettings,
+    { paused: true, isHoldOver: true, refusal: "why" },
+    [],
+    ["a"],
+  );
+  assert.deepEqual([withLostPrimary.held, withLostPrimary.refuses], [["primary", "read"], true]);
   assert.deepEqual([goal("b").held, goal("b").routing.targets.read], [["primary"], ["b"]]);
   const kinds = ({ routing }: ReturnType<typeof goal>) =>
     Object.values(routing.verdicts).map((all) => all?.find(({ network }) => networkContains(network, client))?.kind);
@@ -69,7 +78,7 @@ test("a proxy on loopback reports only a node that lacks the primary's rule for 
 test("a local proxy admits its containers exactly when it admits its own host, which ident rules out", () => {
   const settings = { ...defaultProxySettings, bind: "127.0.0.1", containers: ["10.88.0.0/16"] };
   const kinds = (rule: string) => {
-    const verdicts = routesWith({ a: [rule] }).goal(settings, { paused: false }, [])?.routing.verdicts.primary;
+    const verdicts = routesWith({ a: [rule] }).goal(settings, { paused: false }, []).routing?.verdicts.primary;
     return ["127.0.0.1", "10.88.0.2"].map((ip) => verdicts?.find(({ network }) => networkContains(network, ip))?.kind);
   };
   assert.deepEqual(kinds(`host all all ${source}/32`), ["admitted", "admitted"]);

@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { patienceMs } from "../../../../src/features/proxy/state/outage.js";
 import {
   holdLimitMs,
   type Route,
   RouteTable,
+  readHoldMs,
   routeExpiryMs,
   writableForMs,
 } from "../../../../src/features/proxy/state/route.js";
@@ -53,88 +55,115 @@ test("a controller that starts during a failover pauses at the word of a single 
   assert.equal(table.goal(0).paused, true);
 });
 
-test("a cluster that stays without a primary does not keep the pooler paused", () => {
+test("a hold lasts until a primary opens, and stops sparing logins before the server is fenced", () => {
   const table = new RouteTable();
-  for (let now = 0; now < 2 * holdLimitMs; now += 1000) {
-    table.heard("b", route(now, "hold"), now);
-    assert.equal(table.goal(now).paused, now < holdLimitMs);
-    assert.equal(table.goal(now).isHoldOver ?? false, now >= holdLimitMs);
-  }
-});
-
-const inQuorumMode = (...args: Parameters<typeof route>): Route => ({ ...route(...args), isQuorum: true });
-
-test("in quorum mode, a hold lasts until a primary opens, and stops sparing logins before the server is fenced", () => {
-  const table = new RouteTable();
-  table.heard("a", inQuorumMode(1, "open", true), 0);
+  table.heard("a", route(1, "open", true), 0);
   for (let now = 1000; now < 2 * holdLimitMs; now += 1000) {
-    table.heard("a", inQuorumMode(1, "hold", true), now);
-    const { paused, isHolderAlive = false, isHoldOver = false } = table.goal(now);
-    assert.deepEqual([paused, isHolderAlive, isHoldOver], [true, now < writableForMs, now > holdLimitMs]);
+    table.heard("a", { ...route(1, "hold", true), outlook: "no-majority" }, now);
+    const { paused, isHolderAlive = false, isHoldOver = false, refusal = "" } = table.goal(now);
+    assert.deepEqual([paused, isHolderAlive, isHoldOver], [true, now < writableForMs, now >= readHoldMs]);
+    assert.equal(/majority/.test(refusal), now >= patienceMs);
     assert.equal(table.serverToProbe(now), null);
   }
-  table.heard("b", inQuorumMode(2, "open"), 2 * holdLimitMs);
+  table.heard("b", route(2, "open"), 2 * holdLimitMs);
   assert.deepEqual(table.goal(2 * holdLimitMs), { paused: false, primary: route(2, "open").primary });
 });
 
-test("in quorum mode, a primary whose agent is silent is used only while its server says that it is writable", () => {
+test("a former primary gets no clients while force-quorum restarts it, although that ends quorum mode", () => {
+  const table = new RouteTable();
+  table.heard("a", { ...route(1, "open", true), isQuorum: true }, 0);
+  const answers: Route[] = [
+    { ...route(1, "hold", true), isQuorum: true },
+    route(1, "hold", true),
+    { ...route(1, "open"), primary: null },
+    { ...route(2, "hold"), primary: null },
+    route(2, "hold", true),
+  ];
+  for (const [at, answer] of answers.entries()) {
+    const now = 1000 + at * 2 * holdLimitMs;
+    table.heard("a", answer, now);
+    for (const later of [now, now + holdLimitMs]) assert.equal(table.goal(later).paused, true);
+  }
+});
+
+test("a proxy that reaches no node refuses the clients that would wait, unless its server is writable", () => {
+  const booting = new RouteTable();
+  assert.deepEqual(booting.goal(0), { paused: false, primary: null });
+  assert.match(booting.goal(patienceMs).refusal ?? "", /cannot reach any node/);
+
+  const table = new RouteTable();
+  table.heard("a", route(1, "open", true), 0);
+  assert.equal(table.goal(writableForMs).refusal, undefined);
+  assert.match(table.goal(patienceMs).refusal ?? "", /cannot reach any node/);
+  const primary = table.serverToProbe(patienceMs) ?? assert.fail();
+  table.probed(primary, "writable", patienceMs);
+  assert.deepEqual(table.goal(patienceMs), { paused: false, primary });
+});
+
+test("a server that cannot be asked keeps its clients, but does not get them back", () => {
+  const table = new RouteTable();
+  table.heard("a", route(1, "open", true), 0);
+  const primary = table.serverToProbe(routeExpiryMs) ?? assert.fail();
+  table.probed(primary, "running", routeExpiryMs);
+  assert.equal(table.goal(writableForMs).paused, false);
+  table.probed(primary, "not-writable", writableForMs);
+  table.probed(primary, "running", writableForMs + 1);
+  assert.equal(table.goal(writableForMs + 1).paused, true);
+});
+
+test("a primary whose agent is silent is used only while its server says that it is writable", () => {
   for (const hasStandby of [true, false]) {
     const table = new RouteTable();
     const isPausedAt = (now: number) => {
-      if (hasStandby) table.heard("b", inQuorumMode(1, "open"), now);
+      if (hasStandby) table.heard("b", route(1, "open"), now);
       return table.goal(now).paused;
     };
-    table.heard("a", inQuorumMode(1, "open", true), 0);
+    table.heard("a", route(1, "open", true), 0);
     assert.equal(table.serverToProbe(0), null);
     const primary = table.serverToProbe(routeExpiryMs) ?? assert.fail();
-    table.probed(primary, true, routeExpiryMs);
+    table.probed(primary, "writable", routeExpiryMs);
     assert.deepEqual([isPausedAt(writableForMs), isPausedAt(routeExpiryMs + writableForMs)], [false, true]);
-    table.probed(primary, true, 20_000);
+    table.probed(primary, "writable", 20_000);
     assert.equal(isPausedAt(20_000), false);
-    table.probed(primary, false, 21_000);
+    table.probed(primary, "not-writable", 21_000);
     assert.equal(isPausedAt(21_000), true);
-    table.heard("a", inQuorumMode(1, "open", true), 22_000);
-    table.probed(primary, false, 21_500);
+    table.heard("a", route(1, "open", true), 22_000);
+    table.probed(primary, "not-writable", 21_500);
     assert.equal(isPausedAt(22_000), false, "the agent's word outranks an earlier probe");
   }
 });
 
-test("in quorum mode, only the primary or its server can end a hold under the same token", () => {
+test("only the primary or its server can end a hold under the same token", () => {
   for (const hasStandby of [true, false]) {
     const table = new RouteTable();
-    table.heard("a", inQuorumMode(1, "open", true), 0);
-    table.heard("a", inQuorumMode(1, "hold", true), 1000);
+    table.heard("a", route(1, "open", true), 0);
+    table.heard("a", route(1, "hold", true), 1000);
     table.lost("a");
     // During a restart in place, the standbys report an open primary as soon as it has its lease back.
-    if (hasStandby) table.heard("b", inQuorumMode(1, "open"), 2000);
+    if (hasStandby) table.heard("b", route(1, "open"), 2000);
     assert.equal(table.goal(2000).paused, true);
     const primary = table.serverToProbe(2000) ?? assert.fail();
-    table.probed(primary, true, 500);
+    table.probed(primary, "writable", 500);
     assert.equal(table.goal(2000).paused, true, "that probe began before the hold");
-    table.probed(primary, true, 2000);
+    table.probed(primary, "writable", 2000);
     assert.equal(table.goal(2000).paused, false);
   }
 });
 
-test("in quorum mode, a planned pause goes on after its time if no primary has opened", () => {
+test("no client is refused during a planned pause, and the usual wait follows it if no primary has opened", () => {
   const table = new RouteTable();
-  const goalAt = (now: number) => {
-    table.heard("a", { ...inQuorumMode(1, "hold", true), holdMs: 15_000 }, now);
-    return table.goal(now);
-  };
-  assert.equal(goalAt(0).isPlanned, true);
-  assert.deepEqual(goalAt(15_000), { paused: true, primary: null, isHoldOver: true });
+  const holdMs = 600_000;
+  for (let now = 0; now < holdMs + 2 * patienceMs; now += 1000) {
+    table.heard("a", { ...route(1, "hold", true), holdMs, outlook: "stalled" }, now);
+    const { paused, isPlanned = false, refusal } = table.goal(now);
+    assert.deepEqual(
+      [paused, isPlanned, refusal !== undefined],
+      [true, now < holdMs, now >= holdMs - 1000 + patienceMs],
+    );
+  }
 });
 
-test("leaving quorum mode ends its pause", () => {
-  const table = new RouteTable();
-  table.heard("a", inQuorumMode(1, "open", true), 0);
-  assert.equal(table.goal(writableForMs).paused, true);
-  table.heard("b", route(1, "open"), writableForMs);
-  assert.deepEqual([table.goal(writableForMs).paused, table.serverToProbe(writableForMs)], [false, null]);
-});
-
-test("after any answers, silence ends the pause, and the target never returns to an older primary", () => {
+test("after any answers, silence ends in an error, and the target never returns to an older primary", () => {
   const status = fc.constantFrom("open", "drain", "hold");
   const answer = fc.tuple(fc.constantFrom("a", "b", "c"), fc.nat(5), status, fc.boolean(), fc.nat(4000));
   const property = fc.property(fc.array(answer), (answers) => {
@@ -147,7 +176,8 @@ test("after any answers, silence ends the pause, and the target never returns to
       assert(next >= target);
       target = next;
     }
-    assert.equal(table.goal(now + routeExpiryMs).paused, false);
+    table.goal(now + writableForMs);
+    assert.match(table.goal(now + writableForMs + patienceMs).refusal ?? "", /cannot reach any node/);
   });
   fc.assert(property, { seed: 1 });
 });
@@ -203,7 +233,7 @@ test("a planned pause outlasts silence and a node that lags, until its limit", (
   table.heard("a", route(1, "open", true), holdMs - 1);
   assert.equal(table.goal(holdMs - 1).paused, true);
   table.lost("a");
-  assert.equal(table.goal(holdMs).paused, false);
+  assert.equal(table.goal(holdMs).isPlanned, undefined);
 });
 
 test("the primary ends a planned pause, and later silence does not bring it back", () => {

@@ -12,6 +12,7 @@ import {
   maxProblemLength,
   maxProblems,
   type PoolerProblem,
+  type ProbeResult,
   type ServerAddress,
 } from "../../state/route.js";
 import { poolerPaths } from "../directory/files.js";
@@ -88,17 +89,17 @@ export class Checker {
   }
 
   /**
-   * Asks a server whether it is writable. Returns null if it gives no answer. A pooler that cannot ask, as when its login is
-   * refused, has no reason to suspect the server, and gets true. Never rejects.
+   * Asks a server whether it is writable. Returns null if it gives no answer. Never rejects.
    */
-  async isWritable(server: ServerAddress): Promise<boolean | null> {
+  async probe(server: ServerAddress): Promise<ProbeResult | null> {
     const logins = await this.#withConsole(
       async (console) => new TrialLogins(this.#directory, await console.settings()),
     ).catch(() => null);
-    if (!logins?.lookupRole) return true;
-    return logins
-      .isWritable(server, this.#lookupDatabase)
-      .catch((error: unknown) => (error instanceof LoginError && error.reason !== "unreachable" ? true : null));
+    if (!logins?.lookupRole) return "running";
+    return logins.isWritable(server, this.#lookupDatabase).then(
+      (isWritable) => (isWritable ? "writable" : "not-writable"),
+      (error: unknown) => (error instanceof LoginError && error.reason !== "unreachable" ? "running" : null),
+    );
   }
 
   #checkDirectory(): PoolerProblem[] {

@@ -26,6 +26,7 @@ import {
 import { writePoolerTrust, writePublicCa } from "../directory/trust-files.js";
 import { migrateDirectory } from "../migration/migrate.js";
 import { NodeAddresses } from "../nodes/addresses.js";
+import { tryConnect } from "../nodes/lost-servers.js";
 import { agentOnThisMachine } from "../nodes/machine-node.js";
 import { agentHost, findRoute, pollRoute, RevokedKeyError, routePoller } from "../nodes/route-client.js";
 import { Pooler } from "../pgbouncer/pgbouncer.js";
@@ -116,6 +117,7 @@ class Controller {
 
   async run(): Promise<never> {
     this.#trackMembers();
+    this.#proxy.listen();
     void this.#askOwnNode();
     void this.#changeToTls();
     void this.#probePrimary();
@@ -162,16 +164,25 @@ class Controller {
     }
   }
 
-  /** In quorum mode, a silent agent may mean a fenced server, or only a closed HTTP port. The server itself can tell which. */
+  /** A silent agent may mean a fenced server, or only a closed HTTP port. The server itself can tell which. */
   async #probePrimary(): Promise<never> {
     for (;;) {
       await sleep(probeMs);
       const askedAtMs = performance.now();
       const primary = this.#routes.serverToProbe(askedAtMs);
       if (primary === null) continue;
-      const isWritable = await this.#checker.isWritable(this.#dialed(primary));
-      if (isWritable !== null) this.#routes.probed(primary, isWritable, askedAtMs);
+      const result = await this.#checker.probe(this.#dialed(primary));
+      if (result !== null) this.#routes.probed(primary, result, askedAtMs);
     }
+  }
+
+  /** A server that has stopped with its agent may return as a standby before the next probe. */
+  async #noticeStoppedPrimary(): Promise<void> {
+    const askedAtMs = performance.now();
+    const primary = this.#routes.serverToProbe(askedAtMs);
+    if (primary === null) return;
+    const error = await tryConnect(this.#nodes.ipOf(primary.host), primary.port, retryMs);
+    if (error === "ECONNREFUSED") this.#routes.probed(primary, "not-writable", askedAtMs);
   }
 
   /** PgBouncer forgets an address when DNS fails, so it gets a host name only if it must find that name in a certificate. */
@@ -241,6 +252,7 @@ class Controller {
         this.#logOnce(subject, error);
         if (error instanceof RevokedKeyError) this.#noteRevoked(key);
         this.#routes.lost(agent);
+        void this.#noticeStoppedPrimary();
         const revision = outdatedRevision(report.revision);
         // The agent's server may have crashed too, and PgBouncer rejects clients until it is paused.
         if (revision !== report.revision) void this.#converge();

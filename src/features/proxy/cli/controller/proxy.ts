@@ -15,6 +15,7 @@ import { ProxyRoutes } from "../haproxy/routes.js";
 import type { NodeAddresses } from "../nodes/addresses.js";
 import { LostServers } from "../nodes/lost-servers.js";
 import { pgbouncerPid, pgbouncerVersion } from "../processes/pgbouncer.js";
+import { Refuser } from "../refusal/refuser.js";
 import { checkOwnAddresses } from "./address-check.js";
 
 export interface ProxyOptions {
@@ -40,6 +41,7 @@ export class ProxyController {
   #isLocal = false;
   #pgbouncer: { readonly pid: number; readonly version?: string | undefined } = { pid: 0 };
   #failure: string | null = null;
+  #refusal: string | undefined;
 
   constructor(options: ProxyOptions) {
     const { directory, log } = options;
@@ -47,6 +49,12 @@ export class ProxyController {
     this.#routes = new ProxyRoutes(options.nodes);
     this.#haproxy = new Haproxy(directory, log);
     this.#settings = readProxySettings(directory);
+  }
+
+  /** Opens the sockets to which both proxies send their clients while there is no primary. */
+  listen(): void {
+    const { directory, table, log } = this.#options;
+    new Refuser(directory, () => table.goal(performance.now()).refusal ?? "the cluster has no primary").listen(log);
   }
 
   get report(): Pick<PoolerReport, "addresses" | "access"> {
@@ -107,8 +115,12 @@ export class ProxyController {
     } catch {
       // `readFiles` reports an invalid file.
     }
-    const goal = this.#settings && this.#goal(this.#settings);
-    if (goal === null) return;
+    const { refusal } = this.#options.table.goal(performance.now());
+    if (refusal !== undefined && refusal !== this.#refusal && !this.#options.isRevoked())
+      this.#options.log(`refusing the clients that would have to wait: ${refusal}`);
+    this.#refusal = refusal;
+    if (this.#settings === null) return;
+    const goal = this.#goal(this.#settings);
     const failure = await this.#haproxy.converge(goal).then(() => null, describeError);
     if (failure !== null && failure !== this.#failure) this.#options.log(`could not control HAProxy: ${failure}`);
     this.#failure = failure;
@@ -136,9 +148,9 @@ export class ProxyController {
     return [{ level: "error", problem, fix: `See "systemctl status pg_replica-haproxy-${pooledPort}" on its host.` }];
   }
 
-  #goal(settings: ProxySettings): HaproxyGoal | null {
+  #goal(settings: ProxySettings): HaproxyGoal {
     const { table, nodes, isRevoked } = this.#options;
-    if (isRevoked()) return { held: [], routing: closedRouting };
+    if (isRevoked()) return { held: [], routing: closedRouting, refuses: false };
     const now = performance.now();
     this.#routes.follow(table.best(now));
     const lost = this.#routes.servers.flatMap((server) => {
@@ -146,8 +158,8 @@ export class ProxyController {
       return ip !== undefined && this.#lost.poll(ip, server.port, now) ? server.name : [];
     });
     const readable = table.readable(now).filter((name) => !lost.includes(name));
-    const goal = this.#routes.goal(settings, table.goal(now), readable);
-    return goal && { ...goal, stale: [...new Set([...this.#staleStandbys(now), ...lost])] };
+    const goal = this.#routes.goal(settings, table.goal(now), readable, lost);
+    return { ...goal, stale: [...new Set([...this.#staleStandbys(now), ...lost])] };
   }
 
   #staleStandbys(now: number): string[] {

@@ -8,6 +8,9 @@ import { tcpTimeouts } from "../../../../cli/routing/timeouts.js";
 import { readFileIfThere } from "../../../../storage/durable-file.js";
 import type { ServerAddress } from "../../state/route.js";
 
+/** Only names a Unix socket. PgBouncer, which does not run as root, cannot have this port itself. */
+const refusalPort = 1;
+
 export function poolerPaths(directory: string) {
   return {
     config: join(directory, "pgbouncer.ini"),
@@ -24,6 +27,7 @@ export function poolerPaths(directory: string) {
     sources: join(directory, "sources.json"),
     hba: join(directory, "hba.conf"),
     pid: join(directory, "pgbouncer.pid"),
+    refusal: join(directory, `.s.PGSQL.${refusalPort}`),
   };
 }
 
@@ -174,6 +178,11 @@ export const revokedIni = '; The key of this proxy was revoked. Run "pg_replica 
 /** Replaces primary.ini until an agent has named the primary. The controller keeps the clients waiting. */
 export const noPrimaryIni = "* = host=/nonexistent\n";
 
+/** Replaces primary.ini while the controller refuses the clients. */
+export function refusalIni(directory: string): string {
+  return `; The cluster has no primary.\n* = host=${directory} port=${refusalPort}\n`;
+}
+
 export function primaryIni({ host, port }: Omit<ServerAddress, "name">): string {
   requireText("host", host, /^[\w.:-]+$/, "Set a host name or an IP address in pg_replica.advertise_dsn.");
   return `; Rewritten by "pg_replica proxy follow".\n* = host=${host} port=${port}\n`;
@@ -181,7 +190,7 @@ export function primaryIni({ host, port }: Omit<ServerAddress, "name">): string 
 
 /** Returns null if the file names no server. */
 export function parsePrimaryIni(text: string | null): Omit<ServerAddress, "name"> | null {
-  const [, host, port] = /^\* = host=(\S+) port=(\d+)$/m.exec(text ?? "") ?? [];
+  const [, host, port] = /^\* = host=([^\s/]+) port=(\d+)$/m.exec(text ?? "") ?? [];
   return host === undefined ? null : { host, port: Number(port) };
 }
 

@@ -44,6 +44,12 @@ export const closedRouting: Routing = {
 
 /** Gets the new sessions of a listener without targets. No node has this name. */
 export const waitingServer = "WAITING";
+/** While it is enabled, it gets those sessions instead. */
+export const refusingServer = "NO_PRIMARY";
+/** Has a listener's targets even while its sessions wait, because the query to cancel may still be running there. */
+export const cancelBackend = (listener: Listener) => `${listener}-cancel`;
+/** Ends only a wait that the controller does not end, as during a very slow promotion. */
+const waitLimitMs = 600_000;
 const maxSessions = 8000;
 export const connectAttemptMs = 500;
 
@@ -54,6 +60,7 @@ export function haproxyPaths(directory: string) {
     worker: join(directory, "worker"),
     master: join(directory, "master"),
     waiting: join(directory, "wait"),
+    refusal: join(directory, "refuse"),
     clients: (listener: Listener) => join(directory, `${listener}-clients.map`),
   };
 }
@@ -106,24 +113,59 @@ export function digest(text: string): Buffer {
   return createHash("sha256").update(text).digest();
 }
 
+/**
+ * A log line cannot have a condition. Its outcome is rewritten instead, by the first of these patterns that matches a text such as
+ * "primary:db1/0". That has the backend, the last server that HAProxy has tried, and a 0 if the connection was made.
+ */
+const outcomes = [
+  [":RULES/", "refused by the access rules; see pg_replica doctor"],
+  [`:${refusingServer}/0$`, "refused because no primary is available"],
+  ["/0$", "admitted"],
+  ["-cancel:", "dropped because its cancel request could not be delivered"],
+  [`:${refusingServer}/`, "dropped because no primary is available and the controller does not answer"],
+  [`:${waitingServer}/`, "dropped while it waited for a primary"],
+  [":", "dropped before a node accepted it"],
+];
+
+/** Only a printed expression can set a variable, so the first one prints a dash. */
+const logFormat =
+  "%t %[bc_err,set-var(txn.error),regsub(.+,-)] client %[var(sess.client)] on the %f address " +
+  "(node %[srv_name,set-var(txn.node)], from port %bp) was %[be_name,concat(:,txn.node),concat(/,txn.error)," +
+  `${outcomes.map(([pattern, text]) => `regsub(.*${pattern}.*,${text})`).join()}]`;
+
 function configText(directory: string, settings: ProxySettings, revision: string) {
   const paths = haproxyPaths(directory);
   const tcp = tcpTimeouts(holdLimitMs);
-  const section = (listener: Listener, port: number, ...more: string[]) =>
+  const section = (listener: Listener, port: number, balance: readonly string[], ...more: string[]) =>
     [
       `listen ${listener}`,
       ...bindAddresses(listenAddress(settings)).map(
         (ip) => `bind ${bracketed(ip)}:${port}${ip.includes(":") ? " v6only" : ""}`,
       ),
       "# PostgreSQL sees only this proxy's address and port. The line is written when the connection is made.",
-      'log-format "%t client %[var(sess.client)] on the %f address (node %s, from port %bp) was %[var(sess.outcome)]"',
+      `log-format '${logFormat}'`,
       "tcp-request session set-var(sess.client) src",
+      ...balance,
       ...more,
       `acl admitted var(sess.client),map_ip(${paths.clients(listener)}) -m str admitted`,
-      `tcp-request content set-var(sess.outcome) str(admitted) if admitted`,
-      `tcp-request content set-var(sess.outcome) 'str(refused by the access rules; see pg_replica doctor)' unless admitted`,
+      "tcp-request content set-var(txn.node) str(RULES) unless admitted",
       "tcp-request content reject unless admitted",
-      `server ${waitingServer} unix@${paths.waiting} backup ssl verify none`,
+      "# A cancel request has this code in place of the protocol version. A client sends its first packet at once.",
+      `tcp-request inspect-delay ${connectAttemptMs}ms`,
+      "tcp-request content accept if { req.len ge 8 }",
+      `use_backend ${cancelBackend(listener)} if { req.payload(4,4) -m bin 04d2162e }`,
+      "# Clients that have given up would otherwise pile up, and all reach the next primary.",
+      "option abortonclose",
+      "# Only the first enabled backup is used. No node gets these IDs.",
+      `server ${refusingServer} unix@${paths.refusal} id 1000100 backup disabled`,
+      `server ${waitingServer} unix@${paths.waiting} id 1000101 backup ssl verify none`,
+    ].join("\n    ") +
+    [
+      `\n\nbackend ${cancelBackend(listener)}`,
+      "# The client waits until this connection closes.",
+      "retries 2",
+      "timeout server 5s",
+      ...balance,
     ].join("\n    ");
   return `# Rewritten by "pg_replica proxy follow". To change it, run "pg_replica proxy setup".
 global
@@ -142,7 +184,7 @@ defaults
     log stderr format raw daemon
     # Short attempts move a connecting client from a lost primary to its successor.
     timeout connect ${connectAttemptMs}ms
-    retries ${(2 * holdLimitMs) / connectAttemptMs}
+    retries ${waitLimitMs / connectAttemptMs}
     option redispatch 1
     # These would end idle sessions and long queries. HAProxy accepts no more than 24 days.
     timeout client 24d
@@ -150,14 +192,16 @@ defaults
     option tcpka
 ${["cli", "srv"].map((side) => `    ${side}tcpka-idle ${tcp.idleSeconds}s\n    ${side}tcpka-intvl ${tcp.intervalSeconds}s\n    ${side}tcpka-cnt ${tcp.count}`).join("\n")}
 
-${section("primary", settings.primaryPort)}
+${section("primary", settings.primaryPort, [])}
 
 ${section(
   "read",
   settings.readPort,
-  "# Cancel requests and the workers of a parallel dump must reach the standby that has the client's other sessions.",
-  "balance source",
-  "hash-type consistent",
+  [
+    "# Cancel requests and the workers of a parallel dump must reach the standby that has the client's other sessions.",
+    "balance source",
+    "hash-type consistent",
+  ],
   "# Local clients have the same address on every host, and would all choose the same standby.",
   "# They get an address in 127.0.0.0/8 that follows from the host's name.",
   `tcp-request session set-src hostname,sha2,bytes(0,3),hex,hex2i,add(${127 << 24}) if { src 127.0.0.0/8 ::1 }`,

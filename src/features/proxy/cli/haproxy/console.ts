@@ -3,13 +3,22 @@ import { connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { bracketed } from "../../../../control/diagnosis/view.js";
 import type { AdmissionVerdict } from "../../state/admission.js";
-import { digest, haproxyPaths, type Listener, type Routing, waitingServer } from "../directory/haproxy-files.js";
+import {
+  digest,
+  haproxyPaths,
+  type Listener,
+  listeners,
+  type Routing,
+  refusingServer,
+  waitingServer,
+} from "../directory/haproxy-files.js";
 
 const answerTimeoutMs = 2000;
 /** A request must fit into HAProxy's buffer of 16 kB. */
 const commandsAtOnce = 50;
 /** How "show sess" marks a session whose connection to the server is established. */
 const establishedBackend = " scb=[8,";
+const ownServers = [refusingServer, waitingServer];
 
 export class HaproxyConsole {
   readonly #paths: ReturnType<typeof haproxyPaths>;
@@ -34,19 +43,29 @@ export class HaproxyConsole {
     await this.#run([`commit map @${version} ${map}`]);
   }
 
-  /** Without targets, new sessions wait. */
-  async setTargets(listener: Listener, servers: Routing["servers"], targets: readonly string[]): Promise<void> {
-    const loaded = await this.#servers(listener);
+  /** Without targets, a listener's new sessions wait. */
+  async setTargets(backend: string, servers: Routing["servers"], targets: readonly string[]): Promise<void> {
+    const state = await this.#state(backend);
+    // Until its reload, HAProxy may have the configuration of 0.9.0, which has no backends for cancel requests.
+    if (state.startsWith("Can't find backend") && !listeners.some((one) => one === backend)) return;
+    const loaded = nodeServers(state);
     for (const { name, ip, port } of servers.filter((server) => targets.includes(server.name))) {
       if (ip === null || !/^[\w.-]+$/.test(name)) throw new Error(`it cannot use node ${JSON.stringify(name)}`);
-      const server = `${listener}/${name}`;
+      const server = `${backend}/${name}`;
       // These two answer in prose, also when they succeed. The next command fails if the server is missing.
       if (loaded.has(name)) await ask(this.#paths.worker, `set server ${server} addr ${ip} port ${port}`);
       else await ask(this.#paths.worker, `add server ${server} ${bracketed(ip)}:${port} id ${newId(name, loaded)}`);
       await this.#run([`enable server ${server}`, `set weight ${server} 1`]);
     }
     const others = [...loaded.keys()].filter((name) => !targets.includes(name));
-    await this.#run(others.map((name) => `set weight ${listener}/${name} 0`));
+    await this.#run(others.map((name) => `set weight ${backend}/${name} 0`));
+  }
+
+  /** Decides whether the sessions of a listener without targets get an error, including those that are waiting already. */
+  async setRefusing(listener: Listener, refuses: boolean): Promise<void> {
+    // The configuration of 0.9.0 lacks this server.
+    if (!(await this.#state(listener)).includes(` ${refusingServer} `)) return;
+    await this.#run([`${refuses ? "enable" : "disable"} server ${listener}/${refusingServer}`]);
   }
 
   /** True if the listener has had servers besides `kept`, and no client is still connecting to one of those. */
@@ -78,11 +97,12 @@ export class HaproxyConsole {
     await ask(this.#paths.master, "reload").catch(() => undefined);
   }
 
-  /** The IDs of the nodes' servers, by name. */
   async #servers(listener: Listener): Promise<Map<string, number>> {
-    const state = await ask(this.#paths.worker, `show servers state ${listener}`);
-    const rows = [...state.matchAll(/^\d+ \S+ (\d+) (\S+)/gm)].filter(([, , name]) => name !== waitingServer);
-    return new Map(rows.map(([, id, name = ""]) => [name, Number(id)]));
+    return nodeServers(await this.#state(listener));
+  }
+
+  #state(backend: string): Promise<string> {
+    return ask(this.#paths.worker, `show servers state ${backend}`);
   }
 
   /** For commands that print nothing unless they fail. */
@@ -94,10 +114,16 @@ export class HaproxyConsole {
   }
 }
 
+/** Picks from the output of "show servers state" the IDs of the nodes' servers, by name. */
+function nodeServers(output: string): Map<string, number> {
+  const rows = [...output.matchAll(/^\d+ \S+ (\d+) (\S+)/gm)].filter(([, , name = ""]) => !ownServers.includes(name));
+  return new Map(rows.map(([, id, name = ""]) => [name, Number(id)]));
+}
+
 /** Picks from the output of "show sess" the listener's sessions on all servers but `kept`. */
 function sessionsElsewhere(output: string, listener: Listener, kept: readonly string[]) {
   return [...output.matchAll(/^(0x\w+): .* be=(\S+) srv=(\S+)(.*)/gm)]
-    .filter(([, , backend, server = ""]) => backend === listener && ![...kept, waitingServer].includes(server))
+    .filter(([, , backend, server = ""]) => backend === listener && ![...kept, ...ownServers].includes(server))
     .map(([, id, , , details = ""]) => ({ id, isEstablished: details.includes(establishedBackend) }));
 }
 

@@ -2,6 +2,7 @@
 import { waitUntil } from "../../../../cli/client/wait-until.js";
 import {
   awaitsRules,
+  cancelBackend,
   connectAttemptMs,
   type Listener,
   listeners,
@@ -17,10 +18,15 @@ import { HaproxyConsole } from "./console.js";
 export interface HaproxyGoal {
   /** The listeners whose new sessions must wait. */
   readonly held: readonly Listener[];
-  readonly routing: Routing;
+  /** Null until a primary is known. HAProxy then keeps the servers that it has. */
+  readonly routing: Routing | null;
+  /** True if the sessions that would wait get an error instead. */
+  readonly refuses: boolean;
   /** The nodes that the read address's sessions must leave. */
   readonly stale?: readonly string[];
 }
+
+type RoutedGoal = HaproxyGoal & { readonly routing: Routing };
 
 /** How soon a restarted HAProxy is noticed. */
 const verifyMs = 1000;
@@ -54,12 +60,20 @@ export class Haproxy {
     const wanted = JSON.stringify(goal);
     const verifyAtMs = Math.min(this.#applied.atMs + verifyMs, ...[...this.#closing.values()].map(({ atMs }) => atMs));
     const isDue = performance.now() >= verifyAtMs || this.#isLeavingPrimary(goal);
-    if (wanted !== this.#applied.goal || isDue) this.#lastPass = this.#pass(goal, wanted);
+    const { routing } = goal;
+    if (wanted !== this.#applied.goal || isDue)
+      this.#lastPass =
+        routing === null ? this.#passWithoutRouting(goal, wanted) : this.#pass({ ...goal, routing }, wanted);
     // A failure stands until a later pass succeeds.
     await this.#lastPass;
   }
 
-  async #pass(goal: HaproxyGoal, wanted: string): Promise<void> {
+  async #passWithoutRouting({ refuses }: HaproxyGoal, wanted: string): Promise<void> {
+    for (const listener of listeners) await this.#console.setRefusing(listener, refuses);
+    this.#applied = { pid: 0, goal: wanted, atMs: performance.now() };
+  }
+
+  async #pass(goal: RoutedGoal, wanted: string): Promise<void> {
     let worker: Awaited<ReturnType<HaproxyConsole["worker"]>>;
     let revision: string | null;
     try {
@@ -80,7 +94,7 @@ export class Haproxy {
       await this.#reload(goal, worker.pid, "its program or one of its libraries was replaced");
   }
 
-  async #apply({ held, routing }: HaproxyGoal, pid: number): Promise<void> {
+  async #apply({ held, routing, refuses }: RoutedGoal, pid: number): Promise<void> {
     if (pid !== this.#applied.pid) this.#verdicts = {};
     // After a failure halfway, the former goal is no longer in force either.
     this.#applied = { pid: 0, goal: "", atMs: 0 };
@@ -96,8 +110,15 @@ export class Haproxy {
       if (this.#closing.get(listener)?.targets !== targets.join())
         this.#closing.set(listener, { targets: targets.join(), atMs: performance.now() + closeDelayMs });
     }
+    // No client waits for these.
+    for (const listener of listeners) {
+      await this.#console.setTargets(cancelBackend(listener), routing.servers, routing.targets[listener]);
+      await this.#console.setRefusing(listener, refuses);
+    }
     const describe = (one: Listener) =>
-      held.includes(one) ? "new sessions wait" : routing.targets[one].join(", ") || "closed";
+      held.includes(one)
+        ? `new sessions ${refuses ? "are refused" : "wait"}`
+        : routing.targets[one].join(", ") || "closed";
     const targets = listeners.map((one) => `${one} address: ${describe(one)}`).join("; ");
     if (targets !== this.#targets) this.#log(targets);
     this.#targets = targets;
@@ -108,7 +129,7 @@ export class Haproxy {
     return this.#closing.has("primary") && !held.includes("primary");
   }
 
-  async #closeObsoleteSessions(goal: HaproxyGoal): Promise<void> {
+  async #closeObsoleteSessions(goal: RoutedGoal): Promise<void> {
     const { routing, stale = [] } = goal;
     // The clients of a lost host notice nothing until their sessions end, so wait only while another client needs that.
     const needsNoDelay =
@@ -132,7 +153,7 @@ export class Haproxy {
   }
 
   /** A former worker can neither redirect nor end a session that is still connecting, so reload only while none has to wait. */
-  async #reload(goal: HaproxyGoal, pid: number, reason: string): Promise<void> {
+  async #reload(goal: RoutedGoal, pid: number, reason: string): Promise<void> {
     const { servers, targets } = goal.routing;
     const used = servers.filter(({ name }) => listeners.some((listener) => targets[listener].includes(name)));
     if (goal.held.length > 0 || used.length === 0) return;

@@ -79,19 +79,21 @@ export class ProxyRoutes {
     return this.#pooledRules && [...admit(chosen), ...this.#pooledRules];
   }
 
-  /** Null until a primary is known. @param readable the standbys that keep up */
+  /** @param readable the standbys that keep up @param lost the nodes that this host cannot reach */
   goal(
     settings: ProxySettings,
-    { paused, isHoldOver }: Pick<PoolerGoal, "paused" | "isHoldOver">,
+    { paused, isHoldOver, refusal }: Pick<PoolerGoal, "paused" | "isHoldOver" | "refusal">,
     readable: readonly string[],
-  ): HaproxyGoal | null {
+    lost: readonly string[] = [],
+  ): HaproxyGoal {
     const primary = this.#primary;
     const standbys = this.#servers.filter(
       (server) => this.#addresses.of(server) && readable.includes(server.name) && server.name !== primary?.name,
     );
-    const readsWait = standbys.length === 0 && !isHoldOver;
+    const readsWait = standbys.length === 0 && (!isHoldOver || lost.includes(primary?.name ?? ""));
+    const refuses = refusal !== undefined;
     const held = paused ? listeners.filter((listener) => listener === "primary" || readsWait) : [];
-    if (primary === null || this.#addresses.of(primary) === undefined) return null;
+    if (primary === null || this.#addresses.of(primary) === undefined) return { held, routing: null, refuses };
     const readers = standbys.length > 0 ? standbys : [primary];
     const routing: Routing = {
       servers: this.#servers
@@ -103,7 +105,7 @@ export class ProxyRoutes {
         read: this.#decide("read", readers, settings),
       },
     };
-    return { held, routing };
+    return { held, routing, refuses };
   }
 
   /** Each node reports what its own rules do to the clients from other hosts. */

@@ -8,6 +8,7 @@ import { describeError } from "../../../../cli/errors.js";
 import { bracketed } from "../../../../control/diagnosis/view.js";
 import { errorCode } from "../../../../transport/errors.js";
 import { lookup } from "../../../../transport/lookup.js";
+import { outlooks } from "../../state/outage.js";
 import { outdatedRevision, type PoolerReport, type Route, routeExpiryMs } from "../../state/route.js";
 import type { ClusterTrust } from "../../state/trust.js";
 import { type ControllerSettings, parseJson, trustSchema } from "../directory/files.js";
@@ -31,7 +32,8 @@ const routeSchema = v.object({
   token: v.object({ term: v.number(), index: v.number() }),
   applied: v.number(),
   fromHolder: v.boolean(),
-  isQuorum: v.optional(v.boolean()),
+  // A later release may have other outlooks.
+  outlook: v.fallback(v.optional(v.picklist(outlooks)), undefined),
   status: v.picklist(["open", "drain", "hold"]),
   holdMs: v.optional(v.number()),
   primary: serverSchema,

@@ -178,6 +178,24 @@ export class AdminConsole {
     }
   }
 
+  /**
+   * After a failed login to a server, PgBouncer tries again only when the next client arrives, and rejects that client. This sends
+   * such clients to each database, until one gets as far as the password lookup. Never rejects.
+   */
+  async retryLogins(): Promise<void> {
+    const databases = new Set((await this.pools().catch(() => [])).map(({ database }) => database));
+    const arrive = async (database: string) => {
+      const client = new pg.Client({ ...this.#config, database, user: "pgreplica_ping", password: "none" });
+      await client.on("error", () => {}).connect();
+      await client.end();
+    };
+    const retry = async (database: string) => {
+      for (const untilMs = performance.now() + answerTimeoutMs; performance.now() < untilMs; await sleep(5 * pollMs))
+        if (!/server login has been failing/.test(await arrive(database).then(() => "", String))) return;
+    };
+    await Promise.all([...databases].map(retry));
+  }
+
   /** Without the console's own pool. */
   async pools(): Promise<Pool[]> {
     return (await this.#query("SHOW POOLS")).rows.filter(({ database }) => database !== "pgbouncer");

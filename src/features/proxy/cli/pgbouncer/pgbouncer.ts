@@ -7,6 +7,7 @@ import {
   parsePrimaryIni,
   poolerPaths,
   primaryIni,
+  refusalIni,
   revokedIni,
   versionIni,
   writeIfChanged,
@@ -29,6 +30,7 @@ export class Pooler {
   readonly #waitingClients: WaitingClients;
   readonly #renewals: Renewals;
   readonly #paths: ReturnType<typeof poolerPaths>;
+  readonly #refusalIni: string;
   readonly #log: (text: string) => void;
   /** `pausing`: the pools cannot grow, and the pause is postponed until their logins have finished. */
   #state: "unknown" | "serving" | "pausing" | "paused" = "unknown";
@@ -45,11 +47,14 @@ export class Pooler {
   #isReloadRequested = false;
   /** Null at first, because the rules may have changed while no controller was running. */
   #revocations: number | null = null;
+  /** True until PgBouncer has forgotten the logins that the controller has refused. */
+  #hasRefused = false;
   /** Null while an agent tells the state of the target. */
   #pinger: Pinger | null = null;
 
   constructor(directory: string, port: number, log: (text: string) => void) {
     this.#paths = poolerPaths(directory);
+    this.#refusalIni = refusalIni(directory);
     this.#console = new AdminConsole(directory, port);
     this.#watchdog = new Watchdog(this.#paths.pid);
     this.#waitingClients = new WaitingClients(this.#console, log);
@@ -120,7 +125,10 @@ export class Pooler {
     // The file comes first, so that a PgBouncer that is down starts with the right target.
     const hasMoved = primary !== null && dialed !== null && this.#pointAt(primary, dialed);
     const isDown = await this.#isTargetDown(goal, hasMoved);
-    const paused = goal.paused || isDown;
+    const refuses = goal.refusal !== undefined && (goal.paused || isDown);
+    if (refuses && writeIfChanged(this.#paths.primary, this.#refusalIni)) this.#mustReload = true;
+    this.#hasRefused ||= this.#target === this.#refusalIni;
+    const paused = (goal.paused || isDown) && !refuses;
     if (!this.#console.isConnected || (this.#state !== "serving" && !this.#watchdog.isArmed)) this.#state = "unknown";
     if (this.#state === "pausing" && !paused && !hasMoved) {
       await this.#console.restorePoolSize();
@@ -164,6 +172,8 @@ export class Pooler {
     this.#mustLetGo = false;
     await this.#console.resume();
     this.#mustReload = false;
+    if (this.#hasRefused && !refuses) void this.#console.retryLogins();
+    this.#hasRefused = refuses;
     this.#mayRememberFence = !goal.isConfirmed;
     return this.#noteServing(primary);
   }
@@ -181,15 +191,15 @@ export class Pooler {
   }
 
   /** A silent server may be merely slow, and a pause would abort the logins that wait for it. */
-  async #isTargetDown({ paused, isConfirmed, isHoldOver }: PoolerGoal, hasMoved: boolean): Promise<boolean> {
-    if (this.#target === noPrimaryIni) return true;
+  async #isTargetDown({ paused, isConfirmed, refusal }: PoolerGoal, hasMoved: boolean): Promise<boolean> {
+    if (this.#target === noPrimaryIni || this.#target === this.#refusalIni) return true;
     const target = paused || isConfirmed || hasMoved ? null : parsePrimaryIni(this.#target);
     this.#pinger = target && (this.#pinger ?? new Pinger(target));
     const result = await this.#pinger?.poll(
       this.pools.some(hasNoServer),
       this.pools.find(serverCount) ?? this.pools[0],
     );
-    return result === "down" || (result === "silent" && isHoldOver === true);
+    return result === "down" || (result === "silent" && refusal !== undefined);
   }
 
   /** Returns false while a server login is running. */
@@ -205,7 +215,8 @@ export class Pooler {
     this.#watchdog.disarm();
     this.#waitingClients.forget();
     this.#state = "serving";
-    this.#log(primary === null ? "serving, but no primary is known" : `serving node "${primary.name}"`);
+    if (this.#hasRefused) this.#log("resumed, so that the clients get their error");
+    else this.#log(primary === null ? "serving, but no primary is known" : `serving node "${primary.name}"`);
     return "serving";
   }
 }
