@@ -1,6 +1,7 @@
 // Runs one prepare in a process of its own, so that a test can kill it. Argument: a JSON `DriverInput`.
 import { readFileSync } from "node:fs";
 import { prepare } from "../../../src/postgres/prepare/prepare.js";
+import { migrateNode } from "../../../src/storage/index.js";
 
 export interface DriverInput {
   readonly pgdata: string;
@@ -46,6 +47,7 @@ function copying(): void {
 }
 
 try {
+  await migrateNode(input);
   const outcome = await prepare({
     pgdata: input.pgdata,
     stateDir: input.stateDir,

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { it } from "node:test";
 import { Random } from "../../../simulation/engine/random.js";
 import { crashImages, type DiskOperation, FaultyDiskFiles } from "../../../simulation/world/disk/faulty-disk-files.js";
-import { openRaftStorage, type RaftStorage, StorageError } from "../../../src/storage/index.js";
+import { migrateNode, openRaftStorage, type RaftStorage, StorageError } from "../../../src/storage/index.js";
 import { config, data, temporaryDir } from "./helpers.js";
 import { asText, emptyState, isState, makeHistory, smallSteps } from "./history.js";
 
@@ -120,6 +120,7 @@ it("left-overs of a crashed write are removed and never read", async (t) => {
   for (const place of [real, join(real, "pgsql_tmp.keep")]) {
     for (const name of [".raft-log.tmp", ".snapshot.tmp"]) await writeFile(join(place, name), "garbage");
   }
+  await migrateNode({ stateDir: real });
   await (await openRaftStorage(real)).close();
   assert.deepEqual(await readdir(real, { recursive: true }), ["pgsql_tmp.keep", "pgsql_tmp.keep/raft-log"]);
 });
