@@ -1,5 +1,4 @@
 /** Parses files that hold a cluster secret or an HTTP token. Error messages and warnings never quote their contents. */
-import { legacyHookDecode } from "@exodus/bytes/encoding-lite.js";
 
 const minSecretBytes = 16;
 /** A rotation needs two secrets. Many more suggest that the setting names the wrong file. */
@@ -44,9 +43,9 @@ export function parseSecretFile(content: Buffer, file: string): ClusterSecrets {
     );
   }
   const raw = nonblankLines(content.toString()).map(({ text }) => Buffer.from(text));
-  if (raw.length === 1 && (content.includes(0) || decode(content).trim() !== String(raw[0]))) {
+  if (raw.length === 1 && utf16ByteOrder(content) !== null) {
     // Decoding this file would change the secret of a working cluster.
-    const warning = `${file} is a single line that is not UTF-8 text, and is used without conversion; every node needs an identical copy`;
+    const warning = `${file} is a single line of UTF-16 and is used without conversion; every node needs an identical copy`;
     return { secrets: raw, warnings: [warning] };
   }
   return {
@@ -98,9 +97,21 @@ export function secretsStillIn(content: Buffer, secrets: readonly Uint8Array[]):
   return secrets.filter((secret) => lines.some((line) => line.equals(secret)));
 }
 
-/** Honours a byte order mark. A file of odd length is not UTF-16, but may be a binary secret that begins like one. */
+/**
+ * Detects UTF-16 by its byte order mark, or by the zero bytes of leading ASCII characters. A secret may be binary, so any
+ * other rule would change the secret in some existing file.
+ */
+function utf16ByteOrder(content: Buffer): "little" | "big" | null {
+  if (content.length % 2 !== 0) return null;
+  const start = content.toString("hex", 0, 8);
+  if (/^(?:fffe|(?:..00){4})/.test(start)) return "little";
+  return /^(?:feff|(?:00..){4})/.test(start) ? "big" : null;
+}
+
 function decode(content: Buffer): string {
-  return content.length % 2 === 0 ? legacyHookDecode(content) : content.toString();
+  const order = utf16ByteOrder(content);
+  if (order === null) return content.toString();
+  return (order === "big" ? Buffer.from(content).swap16() : content).toString("utf16le");
 }
 
 /** `trim` also removes carriage returns and byte order marks. */
@@ -112,14 +123,6 @@ function nonblankLines(text: string): Line[] {
 }
 
 function secretLines(content: Buffer, file: string): [Line, ...Line[]] {
-  // A secret may be binary. But in text with zero bytes between its characters, a comment would pass for a secret.
-  if (decode(content).includes("\0\n\0")) {
-    throw new SecretTextError(
-      "weak-secret",
-      `${file} has zero bytes at its line ends, as UTF-16 without a byte order mark does`,
-      "Convert it to UTF-8, for example with iconv.",
-    );
-  }
   const [first, ...rest] = significantLines(content);
   if (first === undefined) {
     throw new SecretTextError(

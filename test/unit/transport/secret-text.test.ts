@@ -29,12 +29,19 @@ test("a file without a secret is rejected", () => {
   }
 });
 
-test("several lines of UTF-16 without a byte order mark are rejected, and not taken for binary secrets", () => {
-  const lines = () => utf16(`# Ansible managed\n${key}`);
-  for (const content of [lines(), lines().swap16(), utf16(`${key}\r\n`)]) {
-    assert.throws(() => parse(content), /FILE has zero bytes .* UTF-16/);
-    assert.throws(() => parseTokenFile(content, "FILE"), /FILE has zero bytes .* UTF-16/);
+test("several lines of UTF-16 without a byte order mark keep the secrets and the token that 0.9.0 read", () => {
+  for (const text of [`# Ansible managed\n${key}`, `${key}\r\n\r\n`, `${key}\n# note\n`]) {
+    for (const content of [utf16(text), utf16(text).swap16()]) {
+      assert.deepEqual(parse(content), { secrets: [Buffer.from(key)], warnings: [] });
+      assert.equal(parseTokenFile(content, "FILE"), key);
+    }
   }
+  assert.deepEqual(secrets(utf16(`${key}\n`)), [key]);
+  assert.deepEqual(secrets(utf16(`${key}a\n${key}b\n`)), [`${key}a`, `${key}b`]);
+});
+
+test("UTF-16 that has no byte order mark and does not begin like ASCII keeps its binary secret", () => {
+  assert.deepEqual(secrets(utf16(`# ключ\n${key}`)), [`\0${utf16(key)}`]);
 });
 
 test("a single line of UTF-16 keeps its unconverted value, with a warning", () => {
