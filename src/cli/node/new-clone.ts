@@ -6,9 +6,10 @@ import type { Terminal } from "../output/terminal.js";
 import { type NodeFlags, stateDirectory } from "./node-options.js";
 
 export async function requireUnusedState(flags: NodeFlags): Promise<void> {
-  const { readMeta } = await import("../../storage/index.js");
+  const { migrateNode, readMeta } = await import("../../storage/index.js");
   const meta = await readMeta(stateDirectory(flags));
-  if (meta === null) return;
+  // Formatting refuses a Raft log that has lost its identity, but looks for it only in today's place.
+  if (meta === null) return migrateNode({ stateDir: stateDirectory(flags) });
   const message = `state directory "${stateDirectory(flags)}" belongs to node "${meta.nodeName}"`;
   throw new CliError(
     "is-node",

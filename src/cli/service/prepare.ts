@@ -154,7 +154,12 @@ class Preparation implements Record<StartStep, () => unknown> {
     const settings = await this.#voteIfFails(() => readSettings(flags, configured));
     this.#settings = settings;
     this.#stateDir = settings.stateDir ?? this.#stateDir;
-    if (configured !== null) await migrateNode({ stateDir: this.#stateDir, pgdata });
+    if (configured !== null)
+      await migrateNode({
+        stateDir: this.#stateDir,
+        pgdata,
+        configFile: configFile ?? join(pgdata, "postgresql.conf"),
+      });
   }
 
   hold(): Promise<void> {

@@ -1,10 +1,19 @@
 import assert from "node:assert/strict";
-import { existsSync, readdirSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Random } from "../../../simulation/engine/random.js";
 import { crashImages, FaultyDiskFiles } from "../../../simulation/world/disk/faulty-disk-files.js";
-import { lockStateDir, migrateLocked, migrateNode } from "../../../src/storage/index.js";
+import { requireUnusedState } from "../../../src/cli/node/new-clone.js";
+import type { NodeFlags } from "../../../src/cli/node/node-options.js";
+import {
+  formatStateDir,
+  lockStateDir,
+  migrateLocked,
+  migrateNode,
+  openRaftStorage,
+  statePaths,
+} from "../../../src/storage/index.js";
 import { planChanges } from "../../../src/storage/migration/changes.js";
 import { temporaryDir } from "./helpers.js";
 
@@ -73,4 +82,15 @@ test("a command takes the lock only if there is something to convert, and waits 
   await lock.release();
   await migration;
   assert.deepEqual(readdirSync(stateDir, { recursive: true }), ["pgsql_tmp.keep", "pgsql_tmp.keep/raft-log"]);
+});
+
+test("a new node does not inherit an old Raft log that has lost its identity", async (t) => {
+  const stateDir = await temporaryDir(t);
+  const storage = await openRaftStorage(stateDir);
+  await storage.persist({ hardState: { term: 7, vote: 2, commit: 0 }, entries: [], mustSync: true });
+  await storage.close();
+  renameSync(statePaths(stateDir).log, join(stateDir, "raft-log"));
+  await requireUnusedState({ set: { "pg_replica.state_dir": stateDir } } as unknown as NodeFlags);
+  const identity = { nodeName: "b", incarnation: "1a", clusterId: "", systemIdentifier: "73", raftId: 0 };
+  await assert.rejects(formatStateDir(stateDir, { format: 1, ...identity }), /holds Raft state but no meta file/);
 });
