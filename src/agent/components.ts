@@ -143,6 +143,7 @@ export class Components {
   readonly record: NodeRecord;
   readonly upstream: Upstream;
   readonly lease: LeaseKeeper;
+  readonly shutdown: Shutdown;
   readonly hooks: Hooks;
   readonly features: RunningFeatures;
   readonly connectionHold: ConnectionHold;
@@ -298,6 +299,7 @@ export class Components {
       withServer(env, { ...context, lease, record, serverStatus, onServerReached }),
     );
     const shutdown = new Shutdown({ ...context, lease, link, store, postmaster, serverStatus });
+    this.shutdown = shutdown;
     this.upstream = new Upstream(withServer(env, { ...context, hooks, network, gossipTable, record, serverMonitor }));
     const { retention, upstream } = this;
     const local = { serverStatus, lease, volumes, health, slots, retention, upstream };

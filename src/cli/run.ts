@@ -13,14 +13,9 @@ export const standalone = (globalThis as { PG_REPLICA_STANDALONE?: boolean }).PG
 /** Set by launcher.ts, which is the faster way to start. */
 const { PG_REPLICA_LAUNCHER: launcher } = globalThis as { PG_REPLICA_LAUNCHER?: string };
 
-/**
- * Returns the executable and the leading arguments that start another pg_replica process. They keep working after a downgrade
- * has removed the launcher.
- */
+/** Returns the executable and the leading arguments that start another pg_replica process. */
 export function ownProgram(): string[] {
-  if (launcher === undefined) return lastingProgram();
-  const choose = `script=$1; [ -f "$script" ] || script=$2; shift 2; exec "$0" ${runtimeOptions.join(" ")} "$script" "$@"`;
-  return ["/bin/sh", "-c", choose, process.execPath, launcher, process.argv[1] ?? ""];
+  return launcher === undefined ? lastingProgram() : [process.execPath, ...runtimeOptions, launcher];
 }
 
 /** Like `ownProgram`, for a command line that is written to a file. */

@@ -102,8 +102,6 @@ export interface LocalServer {
   /** Makes new client transactions wait for the next `ms`; 0 releases them. */
   holdTransactions(ms: number): Promise<void>;
   openTransactions(): Promise<OpenTransaction[]>;
-  /** Called last before a switchover stops the server. Only models have it, to check that moment. */
-  endSessions?(): Promise<void>;
   /** Counts the commits in a range of this server's WAL. @throws if the WAL cannot be read in time */
   countCommits(piece: WalPiece, deadlineMs: number): Promise<number>;
   /** See `readUnflushedToken`. Absent in the simulator. */

@@ -12,6 +12,7 @@
  * The second header CRC tells a damaged header from a damaged body, so that the synced mark of a half-written batch
  * still counts as evidence about its predecessor.
  */
+import * as v from "valibot";
 import type { Configuration, Entry, HardState } from "../raft/types.js";
 import { crc32c } from "./crc32c.js";
 
@@ -192,24 +193,20 @@ function decodeEntry(bytes: Buffer): Entry {
   }
 }
 
+const nodeIds = v.array(v.pipe(v.number(), v.safeInteger(), v.minValue(1)));
+const configurationSchema = v.object({
+  voters: nodeIds,
+  votersOutgoing: nodeIds,
+  learners: nodeIds,
+  learnersNext: nodeIds,
+  autoLeave: v.boolean(),
+});
+
 /** @throws SyntaxError when the bytes are not a configuration. */
 export function parseConfiguration(bytes: Buffer): Configuration {
   const value: unknown = JSON.parse(bytes.toString("utf8"));
-  if (!isConfiguration(value)) throw new SyntaxError("not a Raft configuration");
+  if (!v.is(configurationSchema, value)) throw new SyntaxError("not a Raft configuration");
   return value;
-}
-
-function isConfiguration(value: unknown): value is Configuration {
-  if (typeof value !== "object" || value === null) return false;
-  const fields = value as Readonly<Record<string, unknown>>;
-  return (
-    ["voters", "votersOutgoing", "learners", "learnersNext"].every((key) => isIdList(fields[key])) &&
-    typeof fields.autoLeave === "boolean"
-  );
-}
-
-function isIdList(value: unknown): boolean {
-  return Array.isArray(value) && value.every((id) => Number.isSafeInteger(id) && id >= 1);
 }
 
 function record(type: number, payload: Uint8Array): Buffer {

@@ -213,7 +213,7 @@ export class Checker implements ClusterObserver {
     throw new Violation("weak-list", `node ${server.id} waits for ${acks} standbys instead of ${durability.acks}`);
   }
 
-  endingSessions(process: AgentProcess, checkpointAtMs: number, busyUntilMs: number): void {
+  stoppingForSwitchover(process: AgentProcess, checkpointAtMs: number, busyUntilMs: number): void {
     this.waits.checkDrained(process, checkpointAtMs, busyUntilMs);
   }
 

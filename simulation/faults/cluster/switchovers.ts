@@ -17,16 +17,29 @@ export function startDrains(cluster: Cluster): void {
   });
 }
 
-/** Adds the waits to a server, and reports them at `endSessions`, the last call before the shutdown. */
+/** Adds the waits to a server, and reports them when the agent stops it for a switchover. */
 export function withWaits(cluster: Cluster, process: AgentProcess, server: LocalServer): LocalServer {
   const { world, knobs } = cluster;
   if (!knobs.drains) return server;
   let checkpointAtMs = Number.NEGATIVE_INFINITY;
   let busyUntilMs = 0;
   let checkpoints = 0;
+  let isWatching = false;
+  // The agent has no components yet when its server is created, and every switchover begins with a checkpoint.
+  const watchShutdown = () => {
+    const shutdown = process.agent.components?.shutdown;
+    if (isWatching || shutdown === undefined) return;
+    isWatching = true;
+    const stop = shutdown.stopForSwitchover.bind(shutdown);
+    shutdown.stopForSwitchover = (receivers) => {
+      cluster.observer.stoppingForSwitchover(process, checkpointAtMs, busyUntilMs);
+      return stop(receivers);
+    };
+  };
   return {
     ...server,
     checkpoint: async (onProgress) => {
+      watchShutdown();
       const number = ++checkpoints;
       await process.call(world.nowMs - checkpointAtMs > 5000 ? knobs.checkpointMs : 1, "write buffers", () => {});
       // The agent has abandoned this checkpoint.
@@ -36,8 +49,5 @@ export function withWaits(cluster: Cluster, process: AgentProcess, server: Local
       return server.checkpoint(onProgress);
     },
     openTransactions: () => server.openTransactions().then(() => (world.nowMs < busyUntilMs ? [transaction] : [])),
-    endSessions: async () => {
-      cluster.observer.endingSessions(process, checkpointAtMs, busyUntilMs);
-    },
   };
 }

@@ -22,7 +22,7 @@ export interface ClusterObserver extends ServerObserver {
   /** The node's state directory was replaced by an older image. */
   rolledBack(id: NodeId): void;
   /** A primary makes its last call before it shuts down for a switchover. */
-  endingSessions(process: AgentProcess, checkpointAtMs: number, busyUntilMs: number): void;
+  stoppingForSwitchover(process: AgentProcess, checkpointAtMs: number, busyUntilMs: number): void;
   /** A Raft configuration was committed, and is about to replace the cluster's voters. */
   reconfigured(config: Configuration): void;
   /** A committed command was applied for the first time. */

@@ -30,7 +30,7 @@ import { consumersOf, type Shutdown } from "../server/shutdown.js";
 import type { ExitNotice } from "./exit-notice.js";
 
 export interface SwitchoverOptions extends NodeContext {
-  readonly server: Pick<LocalServer, "checkpoint" | "endSessions" | "holdTransactions" | "openTransactions">;
+  readonly server: Pick<LocalServer, "checkpoint" | "holdTransactions" | "openTransactions">;
   readonly hooks: Pick<Hooks, "preSwitchover" | "repeatRole">;
   readonly poolers: DrainParticipants;
   readonly retention: { beforeSwitchover(): Promise<void> };
@@ -133,7 +133,6 @@ export class Switchover {
       }
       const timeoutMs = drainTimeoutMs(drain, config().drainTimeoutMs, poolers.connected().length > 0);
       if (timeoutMs > 0) failUnlessForced(await this.#drain(timeoutMs, () => this.#nextPoll(signal)));
-      await server.endSessions?.();
       signal.throwIfAborted();
       const why = this.#whyNoCandidate();
       if (why !== null) throw new Error(why);

@@ -164,8 +164,8 @@ export class StallMonitor {
     this.#damage.damage = damage;
     if (damage.refetches <= refetchLimit || damage.isInHistory) return;
     const outcome = await recordArchiveGap(this.#options, describeDamagedWal(damage.lsn), damage.lsn);
-    // Try again after the next attempt, unless a member's release is too old to accept notices.
-    this.#damage.damage = { ...damage, isInHistory: outcome.ok || outcome.code === "old-member" };
+    // If the notice was refused, try again after the next attempt.
+    this.#damage.damage = { ...damage, isInHistory: outcome.ok };
   }
 
   async #checkArchiving(probes: StallProbes): Promise<void> {

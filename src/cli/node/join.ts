@@ -61,8 +61,8 @@ const clusterInfoSchema = v.object({
   serverMajor: v.number(),
   leaseMs: v.number(),
   primary: v.nullable(v.object({ name: v.string(), dsn: v.string() })),
-  /** The token of the writable primary. Older releases do not send it. */
-  token: v.optional(v.nullable(v.string()), null),
+  /** The token of the writable primary. */
+  token: v.nullable(v.string()),
   isStandbyCluster: v.optional(v.boolean()),
   members: v.array(
     v.object({

@@ -148,6 +148,7 @@ describe("F15: bad input: node identity", () => {
       serverMajor: 99,
       leaseMs: 3000,
       primary: { name: "z", dsn: "host=127.0.0.1 port=1" },
+      token: null,
       members: [],
     });
     try {

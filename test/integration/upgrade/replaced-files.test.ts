@@ -71,15 +71,3 @@ scenario("an agent directory that another build has left behind is ignored", asy
   assert.equal(await bundleOf(node), program);
   await useRareParts(node);
 });
-
-scenario("a running supervise starts the server again after a downgrade has removed the launcher", async (cluster) => {
-  const node = cluster.node("a");
-  await installation.install(currentBuild);
-  await node.stopService();
-  node.startHost();
-  await cluster.waitForPrimary(["a"]);
-  await rm(join(share, "launcher.cjs"));
-  const pid = node.killPostmaster();
-  await waitFor("another server", () => ![null, pid].includes(node.postmasterPid()));
-  await cluster.waitForPrimary(["a"]);
-});

@@ -46,7 +46,7 @@ export class Node {
   readonly toldAfterStops: string[][] = [];
   /** Under which new connections were made to wait. */
   readonly holds: Token[] = [];
-  endSessions = (): void => undefined;
+  onCheckpoint = (): void => undefined;
   readonly ends: string[] = [];
   readonly intents: RejoinIntent[] = [];
   /** What happened, in order, of all that matters for safety. */
@@ -162,8 +162,10 @@ export class Node {
       keepLogicalSlots: unexpected,
       probeCommit: unexpected,
       probeConnection: unexpected,
-      checkpoint: async () => "0/280",
-      endSessions: async () => this.endSessions(),
+      checkpoint: async () => {
+        this.onCheckpoint();
+        return "0/280";
+      },
       countCommits: unexpected,
       inspect: async () => [],
       countClients: unexpected,

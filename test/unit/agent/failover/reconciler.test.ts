@@ -420,11 +420,11 @@ test("a primary stops waiting for a slow checkpoint when the switchover is cance
   node.lease.forget();
 });
 
-test("a primary closes its agent's sessions before fencing itself, and notices a cancellation meanwhile", async () => {
+test("a primary writes a checkpoint before fencing itself, and notices a cancellation meanwhile", async () => {
   const { node, token } = await primary();
   node.hear(1, "0/280");
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
-  node.endSessions = () => {
+  node.onCheckpoint = () => {
     assert.ok(node.supervisor.writable, "it still serves");
     node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
     node.reconciler.stateChanged();

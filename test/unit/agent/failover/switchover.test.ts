@@ -27,7 +27,7 @@ const defaults = {
   arePoolersKnown: true,
   wantsToLeave: false,
   isCandidateAlive: true,
-  onEndSessions: () => {},
+  onHold: () => {},
   shutdownLsn: "0/300" as Lsn | null,
   losesProposals: false,
 };
@@ -61,8 +61,8 @@ function primary(change: Partial<Facts> = {}) {
         await sleep(clock, checkpointsMs.shift() ?? 0);
         return "0/200";
       },
-      endSessions: async () => facts.onEndSessions(),
       holdTransactions: async (ms) => {
+        facts.onHold();
         if (ms === 0) record("resume");
         else if (events.at(-1) !== "hold") record("hold");
       },
@@ -206,7 +206,7 @@ test("a switchover is canceled during a slow checkpoint once the candidate has b
 
 test("the primary does not stop if the candidate is lost at the last moment, even in a forced switchover", async () => {
   const { facts, switchOver } = primary();
-  facts.onEndSessions = () => Object.assign(facts, { isCandidateAlive: false });
+  facts.onHold = () => Object.assign(facts, { isCandidateAlive: false });
   assert.deepEqual(await switchOver({ ...shortDrain, force: true }), [
     "checkpoint",
     "hold",
