@@ -60,7 +60,7 @@ parse_options() {
     die "invalid base URL \"$base_url\"" "Use http:// or https://, a host and an optional path, without a password or a query."
 }
 
-# Release 0.7.0 built everything by default. Its command line must not leave a part of that folder behind.
+# A folder that has a complete release must not be left with the chart and the RPMs of an earlier one.
 continue_folder() {
   if ! "$building" || "$building_all" || [ ${#majors[@]} != 0 ] || [ ! -d "$output/charts" ]; then return; fi
   building_all=true

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The container's health check: succeeds on the primary, a streaming or delayed standby, a running witness and a listening pooler.
+# The container's health check: succeeds on the primary, a streaming or delayed standby, a running witness and a listening proxy.
 # It starts no Node.js, because it runs often.
 pooler=(/var/run/postgresql/pooler/.s.PGSQL.*[0-9])
 # Beside an application, the HTTP port may be the application's.

@@ -92,7 +92,7 @@ proxyService:
   # ClientIP keeps a client on one pod, which its cancel requests need. That is the default, except for a LoadBalancer.
   sessionAffinity: ""
   annotations: {}
-  # Networks whose clients are admitted as if they had a pooler pod's address, whatever the access rules say of their own.
+  # Networks whose clients are admitted as if they had a proxy pod's address, whatever the access rules say of their own.
   admit: []
 # Only the pooled address, on port 5432.
 service:

@@ -9,7 +9,7 @@ import { nextStopStep } from "./stop-plan.js";
 
 /** Counts from when this node was last needed. */
 const limitMs = 120_000;
-/** Outlasts a DNS cache that sends a pooler to the candidate's former address. */
+/** Outlasts a DNS cache that sends a proxy to the candidate's former address. */
 const unforcedMs = 45_000;
 /** Outlasts the restart of a server. A node that is cloning has no agent. */
 const agentWaitMs = 15_000;

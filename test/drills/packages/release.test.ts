@@ -50,7 +50,7 @@ describe("a complete release", { skip: containerProblem }, () => {
     assert.match(manifests, /^kind: StatefulSet$/m);
   });
 
-  it("the command line of 0.7.0 would build all of that folder again, but not under the same revision", async () => {
+  it("without --all, release.sh would build all of that folder again, but not under the same revision", async () => {
     const options = `--key '${repository.key}' --base-url ${repository.url} --output '${repository.folder}'`;
     await assert.rejects(
       execute(shell(`scripts/release.sh ${options}`)),
@@ -58,7 +58,7 @@ describe("a complete release", { skip: containerProblem }, () => {
     );
   });
 
-  it("without --cluster, package.sh builds the files that it built in 0.7.0", async () => {
+  it("without --cluster, package.sh builds one Debian package and one RPM", async () => {
     const runtime = process.env.PG_REPLICA_DRILL_NODE;
     const names = await execute(
       shell(`output=$(mktemp -d); trap 'rm -r "$output"' EXIT
