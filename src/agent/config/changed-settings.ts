@@ -6,6 +6,7 @@
 import * as v from "valibot";
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { describeError } from "../../control/errors.js";
+import type { NodeId } from "../../raft/types.js";
 import type { StateStore } from "../environment.js";
 import type { Logger } from "../runtime/logger.js";
 
@@ -18,12 +19,14 @@ const recordSchema = v.object({
   serverRun: v.string(),
   seen: v.object({ failoverTimeoutMs: v.number(), synchronous: v.picklist(["async", "quorum"]) }),
   changed: v.array(v.picklist(names)),
+  objectors: v.optional(v.array(v.number())),
 });
 type Kept = v.InferOutput<typeof recordSchema>;
 
 export class ChangedSettings {
   readonly #log: Logger;
   readonly #changed = new Set<ClusterSetting>();
+  #objectors: readonly NodeId[] = [];
   #seen: Values;
   #place: { readonly store: StateStore; readonly serverRun: string } | null = null;
   #saving: Promise<void> = Promise.resolve();
@@ -49,6 +52,7 @@ export class ChangedSettings {
     }
     if (kept?.serverRun === this.#place.serverRun) {
       for (const name of [...kept.changed, ...differing(kept.seen, this.#seen)]) this.#changed.add(name);
+      if (kept.seen.synchronous === this.#seen.synchronous) this.#objectors = kept.objectors ?? [];
     }
     this.#save();
   }
@@ -58,12 +62,24 @@ export class ChangedSettings {
     const changed = differing(this.#seen, now);
     this.#seen = now;
     for (const name of changed) this.#changed.add(name);
+    if (changed.includes("synchronous")) this.#objectors = [];
     if (changed.length > 0) this.#save();
     return changed.length > 0;
   }
 
   has(name: ClusterSetting): boolean {
     return this.#changed.has(name);
+  }
+
+  /** The nodes that hold up the change of `synchronous`. See `objectorsOf`. */
+  get objectors(): readonly NodeId[] {
+    return this.#objectors;
+  }
+
+  noteObjectors(ids: readonly NodeId[]): void {
+    if (ids.join() === this.#objectors.join()) return;
+    this.#objectors = ids;
+    this.#save();
   }
 
   /** The cluster has adopted the value. It is not proposed again, so a later change on another node stands. */
@@ -99,7 +115,12 @@ export class ChangedSettings {
     if (this.#place === null) return;
     const { store, serverRun } = this.#place;
     const { failoverTimeoutMs, synchronous } = this.#seen;
-    const kept: Kept = { serverRun, seen: { failoverTimeoutMs, synchronous }, changed: [...this.#changed] };
+    const kept: Kept = {
+      serverRun,
+      seen: { failoverTimeoutMs, synchronous },
+      changed: [...this.#changed],
+      ...(this.#objectors.length > 0 && { objectors: [...this.#objectors] }),
+    };
     this.#pendingSaves++;
     this.#saving = this.#saving
       .then(() => store.writeFile(file, `${JSON.stringify(kept)}\n`))

@@ -3,7 +3,7 @@
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { declaredSettings } from "../../control/config/parameters.js";
 import { protocolChange, protocols } from "../../control/consensus/protocol.js";
-import { modeDisagreement, wantedMode } from "../../control/durability/mode.js";
+import { modeDisagreement, objectorsOf, wantedMode } from "../../control/durability/mode.js";
 import { isDelayedStandby } from "../../control/membership/delay.js";
 import type { CommandBody } from "../../control/state/entries.js";
 import type { Member } from "../../control/state/member.js";
@@ -26,7 +26,7 @@ export interface MemberKeeperOptions extends NodeContext {
   readonly driver: Pick<RaftDriver, "state" | "status">;
   readonly transport: Pick<Transport, "connected" | "spoken">;
   readonly readBarrier: { readonly caughtUp: boolean };
-  readonly changed: Pick<ChangedSettings, "has" | "hasUnsavedChange" | "takenOver">;
+  readonly changed: Pick<ChangedSettings, "has" | "hasUnsavedChange" | "takenOver" | "objectors" | "noteObjectors">;
   readonly lease: Pick<LeaseKeeper, "settlement">;
   readonly serverStatus?: { readonly observation: Pick<ServerObservation, "replayDelayMs"> | null };
   readonly volumes?: Pick<VolumeMonitor, "needsTags">;
@@ -155,7 +155,9 @@ export class MemberKeeper {
     const declared = declaredSettings(state.config?.document).mode;
     if (state.durability.mode === (declared ?? configured)) changed.takenOver("synchronous");
     const isChanged = changed.has("synchronous");
-    const input = { state, selfId, configured, isSet, isChanged, gossip, now: this.#options.clock.now() };
+    const { objectors } = changed;
+    const input = { state, selfId, configured, isSet, isChanged, objectors, gossip, now: this.#options.clock.now() };
+    changed.noteObjectors(objectorsOf(input));
     const mode = wantedMode(input);
     if (mode !== null) this.#submit({ type: "durabilityMode", mode });
     const disagreement = modeDisagreement(input);

@@ -4,7 +4,7 @@
  */
 import type { Millis, NodeId } from "../../raft/types.js";
 import { declaredSettings } from "../config/parameters.js";
-import type { HeardGossip } from "../peers/heard.js";
+import type { Heard, HeardGossip } from "../peers/heard.js";
 import type { ControlState } from "../state/control-state.js";
 import type { Durability } from "../state/durability.js";
 import { currentHolder } from "../state/queries.js";
@@ -21,6 +21,8 @@ export interface ModeInput {
   readonly isSet: boolean;
   /** True if a reload has changed the setting, and the cluster has not adopted the change. */
   readonly isChanged: boolean;
+  /** The last result of `objectorsOf` since that reload. */
+  readonly objectors: readonly NodeId[];
   readonly gossip: HeardGossip;
   readonly now: Millis;
 }
@@ -35,23 +37,33 @@ export function wantedMode(input: ModeInput): Mode | null {
     return wanted === "async" && (declared !== undefined || isSet) && canRecordChoice(state) ? wanted : null;
   }
   if (declared !== undefined) return declared;
-  const others = otherSettings(input);
-  if (wanted === "async") return isChanged && !others.includes("quorum") ? wanted : null;
+  if (wanted === "async") return isChanged && objectorsOf(input).length === 0 ? wanted : null;
   // A node that is down may be the one that says "async".
-  const isUnanimous = !others.includes("async") && !others.includes("silent");
+  const isUnanimous = [...otherSettings(input).values()].every((setting) => setting === "quorum");
   return isChanged || (isUnanimous && (isSet || !state.durability.isChosen)) ? wanted : null;
+}
+
+/**
+ * Returns the nodes that hold up this node's change to `async`: those that have said `quorum` since, and not `async` after that.
+ * They still count once they are down. Otherwise their failure would complete the change, perhaps weeks later.
+ */
+export function objectorsOf(input: ModeInput): NodeId[] {
+  if (!input.isChanged || input.configured !== "async") return [];
+  const others = otherSettings(input);
+  const asking = [...others.keys()].filter((id) => others.get(id) === "quorum");
+  return [...new Set([...input.objectors, ...asking])].filter((id) => others.get(id) !== "async");
 }
 
 function proposerOf(state: ControlState): NodeId | null {
   return state.standby?.leader ?? (state.phase.kind === "steady" ? currentHolder(state) : null);
 }
 
-/** A node whose server is down reports no setting. */
-function otherSettings({ state, selfId, gossip, now }: ModeInput): Array<Mode | "silent" | undefined> {
-  return state.members
-    .filter(({ id, kind }) => id !== selfId && kind === "data")
-    .map(({ id }) => gossip.get(id))
-    .map((heard) => (heard && now - heard.receivedAtMs <= state.leaseMs ? heard.gossip.synchronous : "silent"));
+/** The setting is undefined if the node is silent, or if its server is down. */
+function otherSettings({ state, selfId, gossip, now }: ModeInput): Map<NodeId, Mode | undefined> {
+  const settingOf = (heard?: Heard) =>
+    heard && now - heard.receivedAtMs <= state.leaseMs ? heard.gossip.synchronous : undefined;
+  const others = state.members.filter(({ id, kind }) => id !== selfId && kind === "data");
+  return new Map(others.map(({ id }) => [id, settingOf(gossip.get(id))]));
 }
 
 /** Returns a log message if this node is set to another mode than the cluster's, or null if they agree or soon will. */

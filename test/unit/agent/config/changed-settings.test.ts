@@ -82,3 +82,17 @@ test("a file that cannot be read or written is logged and is not fatal", async (
   assert.deepEqual(changes(changed), [true, false]);
   assert.ok(log.has(/may go unnoticed/));
 });
+
+test("the nodes that hold up a change of mode are known to the next agent, until the setting changes again", async (t) => {
+  const { agent } = await node(t);
+  const relaxed = { ...first, synchronous: "async" } as const;
+  const changed = await agent(first);
+  changed.note(relaxed);
+  changed.noteObjectors([2]);
+  await changed.saved;
+  const next = await agent(relaxed);
+  assert.deepEqual(next.objectors, [2]);
+  next.note(first);
+  await next.saved;
+  assert.deepEqual(next.objectors, []);
+});

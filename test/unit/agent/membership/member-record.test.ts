@@ -5,7 +5,7 @@ import { MemberKeeper } from "../../../../src/agent/membership/member-record.js"
 import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
 import type { ControlState } from "../../../../src/control/state/control-state.js";
 import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
-import { quorumCluster, steadyCluster, tags } from "../../control/fixtures.js";
+import { gossip, quorumCluster, steadyCluster, tags } from "../../control/fixtures.js";
 import { LogLines, live, nodeContext, settle } from "../fakes.js";
 
 function keeper(
@@ -128,6 +128,20 @@ test("quorum mode ends by a change of the primary's setting, not by a setting th
   members.keepSettings();
   await settle();
   assert.equal(submitted.length, 1, "what was asked for is used up once the cluster does it");
+});
+
+test("the loss of the standbys does not end quorum mode after a change on the primary alone", async () => {
+  const receivedAtMs = nodeContext.clock.now();
+  const heard = new Map([2, 3].map((id) => [id, { receivedAtMs, gossip: gossip(id, { synchronous: "quorum" }) }]));
+  const { members, submitted, setMode, reload } = keeper(quorumCluster(), {}, { gossip: heard });
+  for (const mode of ["quorum", "async"] as const) {
+    setMode(mode);
+    reload();
+  }
+  heard.clear();
+  members.keepSettings();
+  await settle();
+  assert.deepEqual(submitted, []);
 });
 
 test("the holder tells the others that its longer lease is over", async () => {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
-import { modeDisagreement, wantedMode } from "../../../../src/control/durability/mode.js";
+import { modeDisagreement, objectorsOf, wantedMode } from "../../../../src/control/durability/mode.js";
 import { durabilityMode, withoutSet } from "../../../../src/control/durability/rules.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import type { ControlState } from "../../../../src/control/state/control-state.js";
@@ -22,7 +22,7 @@ function heard(...modes: ReadonlyArray<Mode | null>): Map<number, { receivedAtMs
 
 const now = 10_000;
 
-const unset = { selfId: 1, configured: "quorum", isSet: false, isChanged: false, now } as const;
+const unset = { selfId: 1, configured: "quorum", isSet: false, isChanged: false, objectors: [], now } as const;
 const setTo = (configured: Mode) => ({ ...unset, configured, isSet: true });
 const changedTo = (configured: Mode) => ({ ...setTo(configured), isChanged: true });
 
@@ -43,6 +43,9 @@ test("a cluster that never chose takes the default once no data node can still s
   assert.equal(wantedMode({ ...input, gossip: heard("quorum", "async") }), null);
   assert.equal(wantedMode({ ...input, gossip: heard("quorum", null) }), null);
   assert.equal(wantedMode({ ...input, gossip: new Map() }), null);
+  const withoutServer = heard("quorum").set(3, { receivedAtMs: now, gossip: gossip(3) });
+  assert.equal(withoutServer.get(3)?.gossip.synchronous, undefined);
+  assert.equal(wantedMode({ ...input, gossip: withoutServer }), null);
 });
 
 test("a choice of asynchronous mode is recorded once, when every member can read the record", () => {
@@ -85,6 +88,15 @@ test("quorum mode ends only when it is changed on the primary and no live node r
   assert.equal(wantedMode({ ...input, gossip: heard("quorum", "async") }), null);
   assert.equal(wantedMode({ ...input, gossip: heard("async", "async") }), "async");
   assert.equal(wantedMode({ ...input, gossip: heard("async", null) }), "async", "a dead node does not keep it");
+});
+
+test("a node that has held up a change to asynchronous mode does not complete it by failing", () => {
+  const input = { ...changedTo("async"), state: quorumCluster().state };
+  const objectors = objectorsOf({ ...input, gossip: heard("quorum", null) });
+  assert.deepEqual(objectors, [2]);
+  assert.equal(wantedMode({ ...input, objectors, gossip: heard(null, "async") }), null);
+  assert.equal(wantedMode({ ...input, objectors, gossip: heard("async", null) }), "async");
+  assert.deepEqual(objectorsOf({ ...input, isChanged: false, objectors, gossip: heard("quorum", null) }), []);
 });
 
 test("the cluster configuration overrides the nodes' settings", () => {
