@@ -87,10 +87,12 @@ async function change(request: HttpRequest, body: Record<string, unknown>, optio
     if (expected !== undefined && expected !== current.version) {
       throw new BodyError(412, `the configuration is at version ${current.version}, not ${expected}`);
     }
-    const document = fromPatroni(body, request.method === "PATCH", options.view(), current.document);
+    const isPatch = request.method === "PATCH";
+    const document = fromPatroni(body, isPatch, options.view(), current.document);
     try {
       const { version, warnings } = (await options.command("configChange", {
         document,
+        is_patched: isPatch,
         base: current.version,
       })) as Changed;
       return { version, document, warnings };

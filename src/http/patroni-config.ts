@@ -1,6 +1,7 @@
 /** Translates between the cluster configuration and the body of /config, which also has Patroni's top-level keys. */
 
 import { ConfigError, isMapping, parseDocument, patchDocument } from "../control/config/input.js";
+import { withKeptMode } from "../control/config/mode-change.js";
 import { declaredSettings, parseBoolean } from "../control/config/parameters.js";
 import { hidden } from "../control/config/secrets.js";
 import type { ConfigDocument } from "../control/state/config.js";
@@ -51,11 +52,12 @@ const alwaysOn = ["use_pg_rewind", "use_slots"];
 const versionKey = "config_version";
 
 /**
- * A declared setting is shown even if it is not in force yet. Monitors hash the body to notice changes, so one with hidden
+ * A requested setting is shown even if it is not in force yet. Monitors hash the body to notice changes, so one with hidden
  * values also has the version. A digest would let a reader test guesses of a password.
  */
 export function toPatroni(view: NodeView, document: ConfigDocument, version?: number): Body {
-  const { leaseMs = view.leaseMs, mode = view.synchronous } = declaredSettings(document);
+  const requested = view.awaitsQuorumMode ? "quorum" : view.synchronous;
+  const { leaseMs = view.leaseMs, mode = requested } = declaredSettings(document);
   const fixed = configBody({ ...view, leaseMs, synchronous: mode });
   const isPartial = version !== undefined && JSON.stringify(document).includes(JSON.stringify(hidden));
   return {
@@ -85,7 +87,8 @@ export function fromPatroni(body: Body, isPatch: boolean, view: NodeView, curren
     else if (!isPatch)
       kept[parameter] = document.postgresql?.parameters?.[parameter] ?? current.postgresql?.parameters?.[parameter];
   }
-  return patchDocument(document, { postgresql: { parameters: { ...kept, ...changed } } });
+  const next = patchDocument(document, { postgresql: { parameters: { ...kept, ...changed } } });
+  return isPatch ? next : withKeptMode(current, next, false);
 }
 
 function nativePart(body: Body): Body {

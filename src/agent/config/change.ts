@@ -60,7 +60,8 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
     const written = await withInherited(context, config, request);
     const given = request.document === undefined ? written : withFeatureSettings(context, written);
     const isRollback = request.rollback !== undefined;
-    const kept = request.patch === undefined ? withKeptMode(config?.document ?? {}, given, isRollback) : given;
+    const isPatch = request.patch !== undefined || request.is_patched === true;
+    const kept = isPatch ? given : withKeptMode(config?.document ?? {}, given, isRollback);
     const requested = generated.reduce((next, { update }) => (update ? parseDocument(update(next)) : next), kept);
     const document = isRollback ? parseDocument(rolledBack(requested, config?.document ?? {})) : requested;
     const differences = diffDocuments(config?.document ?? {}, document);

@@ -25,6 +25,8 @@ export const changeRequest = v.strictObject({
   ),
   /** Null for the previous version. */
   rollback: v.nullish(version),
+  /** True if `document` is the result of a patch, so that it lacks the mode only on purpose. */
+  is_patched: v.optional(v.boolean()),
   /** Refuse the change unless this is the current version. */
   base: v.nullish(version),
   dry_run: v.optional(v.boolean()),

@@ -36,3 +36,18 @@ test("the body changes with the configuration even if the changed value is hidde
   const { pg_replica } = shown(rules("local all all peer"), 1);
   assert.deepEqual(fromPatroni({ pg_replica }, true, view, {}), {});
 });
+
+test("a PUT that names no mode keeps it", () => {
+  const current = { postgresql: { parameters: { "pg_replica.synchronous": "async" } } };
+  assert.deepEqual(fromPatroni({}, false, primaryView(), current), current);
+});
+
+test("quorum mode is shown while it is not in force yet, so a client can leave it, and does not by sending back what it read", () => {
+  const awaiting = primaryView({ synchronous: "async", awaitsQuorumMode: true });
+  const inForce = primaryView({ synchronous: "quorum" });
+  const { pause: _, ...shown } = toPatroni(awaiting, {});
+  assert.deepEqual(fromPatroni(shown, false, inForce, {}), {});
+  assert.deepEqual(fromPatroni({ synchronous_mode: false }, true, awaiting, {}), {
+    postgresql: { parameters: { "pg_replica.synchronous": "async" } },
+  });
+});

@@ -374,6 +374,12 @@ test("a document that omits the mode keeps it, and so does a rollback from quoru
   }
 });
 
+test("a patched document that omits the mode removes it", async () => {
+  const session = new Session(common({ jit: "off", "pg_replica.synchronous": "async" }));
+  await session.change({ document: common({ jit: "off" }), is_patched: true });
+  assert.deepEqual(session.document, common({ jit: "off" }));
+});
+
 test("a change that ends quorum mode, or may end it, says so before it is made", async () => {
   const session = new Session(common({ "pg_replica.synchronous": "quorum" }));
   session.cluster.apply({ type: "durabilityMode", mode: "quorum" });
