@@ -1,6 +1,7 @@
 /** What a planned change would do to commits. Every command that asks for consent states this first. */
 
 import type { Difference } from "../config/diff.js";
+import { modeParameter } from "../config/parameters.js";
 import { strongestSet } from "../failover/quorum/sync-set.js";
 import type { QuorumPolicy } from "../state/policy.js";
 import { effectiveTags, majorityOf } from "../state/queries.js";
@@ -17,7 +18,7 @@ export interface PlannedChange {
   readonly removed?: readonly string[];
   /** The node that replaces the primary, or null for any standby. The former primary counts as stopped. */
   readonly successor?: string | null;
-  /** Only quorum rules, tags and sites matter. */
+  /** Only the mode, quorum rules, tags and sites matter. */
   readonly config?: readonly Difference[];
 }
 
@@ -113,9 +114,16 @@ function votesOf(view: NodeView, stopped: readonly string[]) {
   return { voters, running, spare: running.length - majorityOf(voters.length) };
 }
 
-function withConfig(view: NodeView, differences: readonly Difference[]): NodeView {
-  if (differences.length === 0) return view;
+function withMode(view: NodeView, mode: string | undefined): NodeView {
+  if (mode !== "async" && mode !== "quorum") return view;
+  const { awaitsQuorumMode: _, ...rest } = view;
+  return { ...rest, synchronous: mode };
+}
+
+function withConfig(before: NodeView, differences: readonly Difference[]): NodeView {
+  if (differences.length === 0) return before;
   const changed = new Map(differences.map(({ path, after }) => [path, after]));
+  const view = withMode(before, changed.get(`postgresql.parameters.${modeParameter}`)?.toLowerCase());
   const { second_site, strict } = view.policies?.quorum ?? {};
   const site = changed.has("quorum.second_site") ? changed.get("quorum.second_site") : second_site;
   const quorum: QuorumPolicy = {

@@ -118,6 +118,18 @@ const cases: ReadonlyArray<readonly [string, NodeView, PlannedChange, RegExp | n
     /second_site/,
   ],
   [
+    "quorum mode together with quorum.strict while no standby runs",
+    cluster([{}, down, witness], async),
+    configured({ ...strict.policies, postgresql: { parameters: { "pg_replica.synchronous": "quorum" } } }),
+    /stop.*quorum\.strict/,
+  ],
+  [
+    "asynchronous mode while commits wait under quorum.strict",
+    cluster([{}, down, witness], strict),
+    configured({ postgresql: { parameters: { "pg_replica.synchronous": "async" } } }),
+    single,
+  ],
+  [
     "another parameter while commits have one copy",
     cluster([{}]),
     configured({ postgresql: { parameters: { work_mem: "8MB" } } }),
