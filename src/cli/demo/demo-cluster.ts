@@ -10,6 +10,7 @@ import { appendFile, chown, mkdir, realpath, writeFile } from "node:fs/promises"
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import { isUnable, unableBecause } from "../../control/values/unable.js";
+import { whySetIsIncomplete } from "../../control/view/copies.js";
 import type { MemberView, NodeView } from "../../control/view/node-view.js";
 import { scramVerifier } from "../../postgres/client/scram.js";
 import { endAtOnce, runningPids } from "../../postgres/os/processes.js";
@@ -565,16 +566,6 @@ function unhealthy(name: string, members: readonly MemberView[], primary: string
     (member.role === "standby" && member.state === "streaming");
   const votes = member.raftRole === "voter" || member.raftRole === "leader";
   return works && votes ? [] : [`${name} is ${member.role}, ${member.state}, ${member.raftRole}`];
-}
-
-/** In quorum mode, a standby can take over only after it has entered the synchronous set. */
-function whySetIsIncomplete({ members, syncSet, awaitsQuorumMode }: NodeView, among: readonly string[]): string | null {
-  if (awaitsQuorumMode || syncSet?.isChanging) return "the synchronous set is changing";
-  const outside = among
-    .flatMap((name) => members.findLast((member) => member.name === name) ?? [])
-    .filter(({ role, tags, maintenance }) => role === "standby" && !tags.nosync && !tags.nofailover && !maintenance)
-    .find(({ id }) => syncSet?.members.includes(id) === false);
-  return outside === undefined ? null : `${outside.name} is not in the synchronous set`;
 }
 
 function installedProgram(bindir: string): string[] {

@@ -8,6 +8,7 @@ import { lockoutHint } from "../../control/diagnosis/exclusion.js";
 import { isAgentAlive } from "../../control/diagnosis/outlook.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { activeOperation } from "../../control/operations/progress.js";
+import { whySetIsIncomplete } from "../../control/view/copies.js";
 import { leadingMember, streamsWithoutConnections, whyNoQuorum } from "../../control/view/progress.js";
 import { ServerProgress } from "../../control/view/server-progress.js";
 import { isNotedAsRemoved } from "../../storage/removal.js";
@@ -256,10 +257,12 @@ async function finish({ flags, plan, service, terminal }: Run, changed: boolean)
     await agent.call("configChange", { patch: { name: plan.name } });
     savePlan({ ...plan, isCreated: true, name: undefined });
   }
-  // A new agent reports the other members as unreachable until their first gossip arrives.
+  // A new agent reports the other members as unreachable until their first gossip arrives. A new standby
+  // cannot take over until it is in the synchronous set.
   await waitUntil((await readView(agent)).leaseMs, 100, async () => {
     const current = await readView(agent);
-    return leadingMember(current) !== undefined && current.members.every((member) => isAgentAlive(member, current));
+    if (leadingMember(current) === undefined || whySetIsIncomplete(current, [plan.nodeId]) !== null) return false;
+    return current.members.every((member) => isAgentAlive(member, current));
   });
   const changes = [changed];
   for (const { afterSetup } of cliFeatures.parts)

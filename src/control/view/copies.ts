@@ -43,3 +43,15 @@ function whyNeverConfirms({ tags }: MemberView): string | null {
   if (tags.replicatefrom !== undefined) return "is tagged replicatefrom";
   return whyNotElectable({ kind: "data", tags }) ?? (tags.nosync ? "is tagged nosync" : null);
 }
+
+/** In quorum mode, a standby can take over only after it has entered the synchronous set. */
+export function whySetIsIncomplete(view: NodeView, among: readonly string[]): string | null {
+  const { members, syncSet, awaitsQuorumMode } = view;
+  if (view.standbyCluster !== undefined) return null;
+  if (awaitsQuorumMode || syncSet?.isChanging) return "the synchronous set is changing";
+  const outside = among
+    .flatMap((name) => members.findLast((member) => member.name === name) ?? [])
+    .filter(({ role, tags, maintenance }) => role === "standby" && !tags.nosync && !tags.nofailover && !maintenance)
+    .find(({ id }) => syncSet?.members.includes(id) === false);
+  return outside === undefined ? null : `${outside.name} is not in the synchronous set`;
+}
