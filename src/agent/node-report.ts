@@ -180,6 +180,7 @@ export class NodeReport {
       rejoining: node.serverStatus.rejoining,
       rejoinGivenUp: node.reconciler.wasRejoinGivenUp,
       wantsCopy: node.reconciler.recloneGuard.wantsCopy,
+      isReceiverStuck: node.optional.stalls.read(({ isReceiverStuck }) => isReceiverStuck) === true,
       rejoinPercent: node.agent.rejoinPercent,
       waitingFor: node.leader.waitingFor,
       commitsWait: node.leader.commitsWait,

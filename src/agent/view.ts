@@ -65,6 +65,7 @@ export interface ViewSources {
   readonly rejoining: boolean;
   readonly rejoinGivenUp?: boolean;
   readonly wantsCopy?: boolean;
+  readonly isReceiverStuck?: boolean;
   /** Null if unknown. */
   readonly rejoinPercent: number | null;
   /** What the leader is waiting for. Empty if there is nothing, and on followers. */
@@ -137,6 +138,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     ...(replacedPrograms.length > 0 && { replacedPrograms }),
     ...(modeOf(sources.config).hasServer && { serverVersion: versionText(sources.config.server.versionNum) }),
     ...(sources.wantsCopy && { wantsCopy: true }),
+    ...(sources.isReceiverStuck && { isReceiverStuck: true }),
     ...(sources.stopping ? { stopping: true } : {}),
     ...(sources.stopsFor && { stopsFor: sources.stopsFor }),
     ...(sources.restartWaitMs ? { restartWaitMs: sources.restartWaitMs } : {}),

@@ -45,6 +45,8 @@ type Activity = "receiving" | "replay" | "archiving" | "slot synchronization";
 export class StallMonitor {
   readonly interruptions: InterruptionMonitor;
   readonly refusals: RefusalMonitor;
+  /** `Gossip.isReceiverStuck`. */
+  isReceiverStuck = false;
   readonly #options: StallMonitorOptions;
   readonly #receiving = new ReceivingWatch();
   readonly #replay = new ReplayWatch();
@@ -134,6 +136,7 @@ export class StallMonitor {
     await this.#refetching;
     const sample = this.#isStandby ? await probes.standby() : null;
     if (sample === null) {
+      this.isReceiverStuck = false;
       this.#report("receiving", null);
       this.#report("replay", null);
       return;
@@ -141,6 +144,7 @@ export class StallMonitor {
     const offered = offeredPosition({ state: state(), gossip, now: clock.now() }, selfId, upstream.name);
     this.#report("receiving", this.#receiving.observe(sample, offered, loop.activeMs));
     this.#silentReceiver = this.#receiving.silentReceiver(sample);
+    this.isReceiverStuck = this.#receiving.isStuck(sample);
     if (this.#damage.isStuck(sample, loop.activeMs)) {
       const { replayLsn: lsn } = sample;
       this.#parked = { lsn, damagedUpTo: await probes.damage.damagedUpTo() };

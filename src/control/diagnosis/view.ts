@@ -157,8 +157,9 @@ function collationProblem(own: CollationVersions | undefined, primary: Collation
 
 /** The leader stops counting on such a standby before the standby reports the stall itself. This says why meanwhile. */
 function streamingProblem(state: ControlState, heard: Heard | undefined, now: Millis): string | null {
-  if (heard === undefined || !getsNothing(state, heard, now)) return null;
+  if (heard === undefined || !(heard.gossip.isReceiverStuck || getsNothing(state, heard, now))) return null;
   if (heard.gossip.readiness?.findings.some(({ check }) => check === "streaming")) return null;
+  if (heard.gossip.isReceiverStuck) return "receives no WAL, because its WAL receiver is stopped or waits for the disk";
   return "is connected to the primary but receives no WAL: check for a network that loses large packets (a wrong MTU) or a hung disk";
 }
 

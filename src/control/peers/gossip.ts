@@ -219,6 +219,8 @@ export const coreGossipSchema = s.openObject({
   commitsWait: s.optional(v.boolean()),
   /** From a primary on which a commit has waited some seconds for standbys. It is only shown. Absent before 0.10.0. */
   commitsStalled: flag,
+  /** The WAL receiver is connected, but is stopped or hangs on the disk, so it confirms nothing. */
+  isReceiverStuck: flag,
   /** Sent by a lease holder that is running `pre_promote`, ending recovery slowly or in need of a repair. */
   promotionWait: s.optional(promotionWaitSchema),
   switchover: s.optional(switchoverSchema),

@@ -58,6 +58,7 @@ export class ServerStallProbes implements StallProbes {
     const status = await this.#access.status();
     const { inRecovery, replayLsn, receiver, settings } = status;
     if (!inRecovery || !replayLsn) return null;
+    const receiverState = receiver && sampleProcess(receiver.pid)?.state;
     return {
       replayLsn,
       receiveLsn: status.receiveLsn ?? null,
@@ -72,7 +73,8 @@ export class ServerStallProbes implements StallProbes {
             pid: receiver.pid,
             status: receiver.status,
             latestEndLsn: receiver.latestEndLsn ?? null,
-            isStopped: sampleProcess(receiver.pid)?.state === "stopped",
+            isStopped: receiverState === "stopped",
+            isInIo: receiverState === "io",
           }
         : null,
     };

@@ -10,10 +10,11 @@ import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { command, pgReplica } from "../../support/commands.js";
+import { freezeServer } from "../../support/freeze.js";
 import { waitForQuorumSet } from "../../support/quorum.js";
 import { waitUntilTrue } from "../../support/slots.js";
 
-const { underLoad } = useCluster({ names: ["a", "b"] });
+const { underLoad } = useCluster({ names: ["a", "b"], settings: { "pg_replica.synchronous": "async" } });
 
 const deadlineMs = 60_000;
 const witness = { raftPort: 0, process: null as ChildProcess | null, reported: "" };
@@ -110,6 +111,23 @@ underLoad("quorum mode: the set shrinks when the standby dies, and a failover lo
   await load.waitForNewPrimary(before);
   expectOnePromotion(before, await standing(cluster, [standby]));
   cluster.node(before.primary).startHost();
+  await settle(load, "none");
+});
+
+underLoad("quorum mode: writes continue while the standby's server hangs and its agent runs", async (cluster, load) => {
+  const before = await standing(cluster);
+  const standby = other(before.primary);
+  await waitForQuorumSet(cluster, 1, 1);
+  const thaw = freezeServer(cluster.node(standby));
+  try {
+    await load.waitForSession(before.primary, performance.now());
+    const { syncSet, members } = await cluster.node(before.primary).view();
+    assert.equal(syncSet?.acks, 0);
+    assert.match(members.find(({ name }) => name === standby)?.problem ?? "", /its WAL receiver is stopped/);
+  } finally {
+    thaw();
+  }
+  await waitForQuorumSet(cluster, 1, 1);
   await settle(load, "none");
 });
 

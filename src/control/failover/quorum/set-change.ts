@@ -295,7 +295,7 @@ export function hasCaughtUp(input: Pick<LeaderInput, "state" | "gossip" | "now">
   const own = gossip.get(id);
   const primary = gossip.get(holder);
   if (own === undefined || primary === undefined || now - primary.receivedAtMs > longestLeaseMs(state)) return false;
-  if (!isStreaming(state, own, now)) return false;
+  if (!canConfirm(state, own, now)) return false;
   const received = own.gossip.receiveLsn ?? own.gossip.replayLsn;
   const written = primary.gossip.writeLsn;
   return received !== null && written !== null && lsnDifference(written, received) <= walSlackBytes;
@@ -327,7 +327,7 @@ export function trackUnsynced(
   const leaseMs = longestLeaseMs(state);
   const isReplaceable = hasLiveStandbys({ state, gossip, now });
   for (const { id, kind } of state.members) {
-    if (kind !== "data" || id === holder || isStreaming(state, gossip.get(id), now)) continue;
+    if (kind !== "data" || id === holder || canConfirm(state, gossip.get(id), now)) continue;
     // Make a silent node late at once if others can replace it. It has counted as streaming for a lease, and commits
     // have been waiting since.
     const isLost = isReplaceable && gossip.has(id) && !heardWithin({ gossip, now }, id, leaseMs);
@@ -342,6 +342,11 @@ function hasLiveStandbys(input: Pick<LeaderInput, "state" | "gossip" | "now">): 
   const streaming = state.members.filter((member) => canSync(member) && isStreaming(state, gossip.get(member.id), now));
   const areHeard = streaming.every(({ id }) => heardWithin(input, id, state.leaseMs / 2));
   return state.phase.kind === "steady" && streaming.length > 0 && areHeard;
+}
+
+/** A stuck receiver is its own node's fault. It therefore makes that node late, but is no sign that the primary is stranded. */
+function canConfirm(state: ControlState, heard: Heard | undefined, now: Millis): boolean {
+  return isStreaming(state, heard, now) && heard?.gossip.isReceiverStuck !== true;
 }
 
 /** Whether the node was seen within a lease, has replayed the current marker and is receiving WAL. */

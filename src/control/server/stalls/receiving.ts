@@ -61,6 +61,14 @@ export class ReceivingWatch {
     return { pid: sample.receiver.pid, forMs: this.#stalledMs, reconnections: this.#reconnections };
   }
 
+  /**
+   * Call this after `observe`. True if no WAL has arrived since the last sample, and the cause is on this machine. That needs no
+   * long wait, because neither the primary nor a slow network can be to blame.
+   */
+  isStuck({ receiver }: StandbySample): boolean {
+    return this.#stalledMs > 0 && (receiver?.isStopped === true || receiver?.isInIo === true);
+  }
+
   noteEnded(pid: number, nowMs: Millis): void {
     this.#reconnections += 1;
     this.#ended ??= { pid, atMs: nowMs };

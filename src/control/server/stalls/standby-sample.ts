@@ -32,6 +32,8 @@ export interface StandbySample {
     /** The sender's position in the last message. */
     readonly latestEndLsn: Lsn | null;
     readonly isStopped: boolean;
+    /** True in an uninterruptible wait, which is for the disk and never for the network. */
+    readonly isInIo?: boolean;
   } | null;
 }
 

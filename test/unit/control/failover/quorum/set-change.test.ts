@@ -501,3 +501,12 @@ test("beside a standby that is still replaying, a new primary does not wait for 
   assert.equal(wantsBeside(stopping, {}), null);
   assert.deepEqual(wantsBeside(stopping, { walBound }), [[3], 0]);
 });
+
+test("a standby with a stuck receiver becomes late and does not enter the set, but the primary is not stranded", () => {
+  const cluster = quorumCluster();
+  const input = { state: cluster.state, gossip: heard(cluster, [2, 3], { isReceiverStuck: true }), now };
+  assert.deepEqual([...trackUnsynced(noneUnsynced, input).sinceMs.keys()], [2, 3]);
+  assert.equal(hasCaughtUp(input, 2), false);
+  assert.equal(isStranded(input), false);
+  assert.equal(wants(cluster, { gossip: input.gossip, unsyncedSinceMs: late(2, 3) }), null);
+});

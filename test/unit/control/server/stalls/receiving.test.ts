@@ -116,3 +116,19 @@ test("a silent, stopped or unresponsive primary offers no WAL", () => {
   ];
   assert.deepEqual(positions, [null, null, null]);
 });
+
+test("a receiver is stuck only if it is stopped or waits for the disk, and has not advanced although there is more WAL", () => {
+  const stuckAt = (state: object, offered: string | null, advances = false) => {
+    const watch = new ReceivingWatch();
+    return [0, 3000].map((nowMs) => {
+      const sample = standby({ receiver: { ...receiver, ...state, latestEndLsn: lsnAt(advances ? nowMs : 0) } });
+      watch.observe(sample, offered, nowMs);
+      return watch.isStuck(sample);
+    });
+  };
+  assert.deepEqual(stuckAt({ isStopped: true }, "9/0"), [false, true]);
+  assert.deepEqual(stuckAt({ isInIo: true }, "9/0"), [false, true]);
+  assert.deepEqual(stuckAt({ isInIo: true }, "9/0", true), [false, false]);
+  assert.deepEqual(stuckAt({ isInIo: true }, null), [false, false]);
+  assert.deepEqual(stuckAt({}, "9/0"), [false, false]);
+});
