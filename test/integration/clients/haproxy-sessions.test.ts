@@ -321,6 +321,41 @@ test("without a primary, waiting and new clients get 57P03, with or without TLS,
   assert.equal(await held.server, "b");
 });
 
+test("sessions wait while the controller that was to refuse them is dead", async (context) => {
+  const { haproxy, goal, directory, primaryPort, waitForLog } = await startProxy(context);
+  const listen = async () => {
+    const refuser = createServer((socket) => socket.on("error", () => {}).on("data", () => socket.end("refused")));
+    context.after(() => refuser.close());
+    await once(refuser.listen(haproxyPaths(directory).refusal), "listening");
+    return refuser;
+  };
+  const first = await listen();
+  await haproxy.converge({ ...goal("a", "c"), held: ["primary"], refuses: true });
+  assert.equal(await (await open(primaryPort)).server, "refused");
+  first.close();
+  const early = await open(primaryPort);
+  await waitForLog(/primary\/NO_PRIMARY is DOWN/);
+  const late = await open(primaryPort);
+  await haproxy.converge(goal("b", "c"));
+  assert.deepEqual([await early.server, await late.server], ["b", "b"]);
+  await listen();
+  await haproxy.converge({ ...goal("b", "c"), held: ["primary"], refuses: true });
+  assert.equal(await (await open(primaryPort)).server, "refused");
+});
+
+test("a controller that starts during an outage takes the former primary from HAProxy", async (context) => {
+  const { haproxy, goal, directory, primaryPort, readPort } = await startProxy(context);
+  await haproxy.converge(goal("a", "c"));
+  const successor = new Haproxy(directory, () => {});
+  await successor.converge({ held: [], routing: null, refuses: false });
+  assert.equal(await (await open(primaryPort)).server, "a");
+  await successor.converge({ held: ["primary", "read"], routing: null, refuses: false });
+  const held = await open(primaryPort);
+  assert.equal(await (await open(readPort)).server, "c");
+  await successor.converge(goal("b", "c"));
+  assert.equal(await held.server, "b");
+});
+
 test("an HAProxy that still has the servers and backends of 0.9.0 is directed, and reloaded", async (context) => {
   const { haproxy, goal, directory, primaryPort, restart, reloadWith } = await startProxy(context);
   const { config } = haproxyPaths(directory);

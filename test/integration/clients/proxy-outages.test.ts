@@ -172,6 +172,7 @@ inLab("proxies during short outages", () => {
     const direct = proxy.through(proxy.primaryPort);
     const reason = /no primary, because a majority of its nodes cannot be reached/;
     const isRefused = (attempt: Promise<unknown>) => assert.rejects(attempt, { code: "57P03", message: reason });
+    const restarted = poolers[1] ?? assert.fail();
     const before = proxy.log.length;
     const heal = await cutOff(cluster.nodes.filter((node) => node !== primary));
     try {
@@ -193,11 +194,14 @@ inLab("proxies during short outages", () => {
       // The server is fenced only after this cluster's long lease_wait.
       const reads = async () => (await proxy.serverPort(proxy.through(proxy.readPort))) === primary.port;
       await waitFor("the read address to lead to the fenced server", reads, 60_000, 500);
+      // Its successor finds a primary at once, and must still undo the refusal.
+      await restarted.kill("controller");
     } finally {
       for (const pooler of poolers) pooler.log = "";
       await heal();
     }
     await cluster.waitForHealthy();
+    restarted.launch("controller");
     await waitFor("the proxies to serve", () => poolers.every(({ log }) => /serving node/.test(log)), 30_000);
     // PgBouncer rejects new clients until one of its own logins has succeeded.
     const hasLoggedIn = ({ log }: TestPooler) => /no such user/.test(log);

@@ -117,7 +117,8 @@ class Controller {
 
   async run(): Promise<never> {
     this.#trackMembers();
-    this.#proxy.listen();
+    // HAProxy may still be refusing clients for an earlier controller, although the primary is back.
+    void this.#proxy.converge().then(() => this.#proxy.listen());
     void this.#askOwnNode();
     void this.#changeToTls();
     void this.#probePrimary();

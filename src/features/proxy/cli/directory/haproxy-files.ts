@@ -52,6 +52,7 @@ export const cancelBackend = (listener: Listener) => `${listener}-cancel`;
 const waitLimitMs = 600_000;
 const maxSessions = 8000;
 export const connectAttemptMs = 500;
+const refusalCheck = `check inter ${connectAttemptMs}ms rise 1 fall 1 observe layer4 error-limit 1 on-error mark-down`;
 
 export function haproxyPaths(directory: string) {
   return {
@@ -157,7 +158,8 @@ function configText(directory: string, settings: ProxySettings, revision: string
       "# Clients that have given up would otherwise pile up, and all reach the next primary.",
       "option abortonclose",
       "# Only the first enabled backup is used. No node gets these IDs.",
-      `server ${refusingServer} unix@${paths.refusal} id 1000100 backup disabled`,
+      "# Without the check, a session would use up its retries at once if the controller has died.",
+      `server ${refusingServer} unix@${paths.refusal} id 1000100 backup disabled ${refusalCheck}`,
       `server ${waitingServer} unix@${paths.waiting} id 1000101 backup ssl verify none`,
     ].join("\n    ") +
     [

@@ -18,7 +18,7 @@ import { HaproxyConsole } from "./console.js";
 export interface HaproxyGoal {
   /** The listeners whose new sessions must wait. */
   readonly held: readonly Listener[];
-  /** Null until a primary is known. HAProxy then keeps the servers that it has. */
+  /** Null until a primary is known. HAProxy then keeps the servers that it has, unless the primary address is held. */
   readonly routing: Routing | null;
   /** True if the sessions that would wait get an error instead. */
   readonly refuses: boolean;
@@ -68,7 +68,9 @@ export class Haproxy {
     await this.#lastPass;
   }
 
-  async #passWithoutRouting({ refuses }: HaproxyGoal, wanted: string): Promise<void> {
+  async #passWithoutRouting({ held, refuses }: HaproxyGoal, wanted: string): Promise<void> {
+    // The target that an earlier controller has left may return as a standby. That does not matter to the read address.
+    if (held.includes("primary")) await this.#console.setTargets("primary", [], []);
     for (const listener of listeners) await this.#console.setRefusing(listener, refuses);
     this.#applied = { pid: 0, goal: wanted, atMs: performance.now() };
   }

@@ -122,12 +122,14 @@ export class Pooler {
     if (this.#renewals.poll() || this.#isReloadRequested) this.#mustReload = true;
     this.#isReloadRequested = false;
     if (!goal.isConfirmed) this.#mayRememberFence = true;
+    // An earlier controller may have refused the clients.
+    this.#hasRefused ||= this.#target === this.#refusalIni;
     // The file comes first, so that a PgBouncer that is down starts with the right target.
     const hasMoved = primary !== null && dialed !== null && this.#pointAt(primary, dialed);
     const isDown = await this.#isTargetDown(goal, hasMoved);
     const refuses = goal.refusal !== undefined && (goal.paused || isDown);
     if (refuses && writeIfChanged(this.#paths.primary, this.#refusalIni)) this.#mustReload = true;
-    this.#hasRefused ||= this.#target === this.#refusalIni;
+    this.#hasRefused ||= refuses;
     const paused = (goal.paused || isDown) && !refuses;
     if (!this.#console.isConnected || (this.#state !== "serving" && !this.#watchdog.isArmed)) this.#state = "unknown";
     if (this.#state === "pausing" && !paused && !hasMoved) {
