@@ -19,12 +19,13 @@ import {
   writeProxySettings,
 } from "../../../src/features/proxy/cli/directory/haproxy-files.js";
 import { clearPendingChanges, savePendingChanges } from "../../../src/features/proxy/cli/directory/pending-changes.js";
+import { selfSignedKeyPair } from "../../../src/features/proxy/cli/directory/self-signed.js";
 import { defaultProxySettings } from "../../../src/features/proxy/cli/directory/settings.js";
 import { Haproxy, type HaproxyGoal } from "../../../src/features/proxy/cli/haproxy/haproxy.js";
 import { LostServers } from "../../../src/features/proxy/cli/nodes/lost-servers.js";
 import { findProgram } from "../../../src/features/proxy/cli/processes/services.js";
+import { RefusalCertificate } from "../../../src/features/proxy/cli/refusal/certificate.js";
 import { Refuser } from "../../../src/features/proxy/cli/refusal/refuser.js";
-import { selfSignedKeyPair } from "../../../src/features/proxy/cli/setup/generate.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 
@@ -291,7 +292,9 @@ test("without a primary, waiting and new clients get 57P03, with or without TLS,
   const { cert, key } = selfSignedKeyPair();
   writeFileSync(poolerPaths(directory).cert, cert);
   writeFileSync(poolerPaths(directory).key, key);
-  for (const server of new Refuser(directory, () => "the reason").listen(assert.fail))
+  for (const server of new Refuser(directory, new RefusalCertificate(directory), () => "the reason").listen(
+    assert.fail,
+  ))
     context.after(() => server.close());
   const isRefused = (ssl: pg.ClientConfig["ssl"]) =>
     assert.rejects(new pg.Client({ host: "127.0.0.1", port: primaryPort, user: "app", ssl }).connect(), {

@@ -2,6 +2,7 @@
 // @postgres installed
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { isolation } from "../../lab/cuts.js";
 import { Machine, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
 
@@ -78,6 +79,24 @@ withMachines("a proxy's trust in its cluster", () => {
     await expectBothAddresses(web);
     assert.equal(JSON.parse(await web.run("pg_replica proxy setup --format json 2> /dev/null")).verified_url, url);
     assert.doesNotMatch(await node.run("pg_replica doctor || true"), /plain HTTP|pooler/);
+  });
+
+  test("that URL is told why there is no primary, and trusts the proxy only while it is refused", async () => {
+    const caFile = `${directory}.public/ca.crt`;
+    const nodesCa = await web.run(`tee /tmp/ca.crt < ${caFile}`);
+    const heal = await network.cut(isolation("web", ["node"]));
+    try {
+      await web.waitForCommand("cat /var/log/pg_replica-proxy.log", /refusing the clients/);
+      await web.waitForCommand(`! ${psql(url)} 2>&1`, /FATAL: +no primary is known/);
+      const otherReader = "postgresql://app@127.0.0.1:5000/postgres?sslmode=verify-ca&sslrootcert=/tmp/ca.crt";
+      assert.match(await web.run(psql(otherReader), { status: 2 }), /certificate verify failed/);
+      assert((await web.run(`cat ${caFile}`)).startsWith(nodesCa));
+      assert.equal(await web.run(`grep -rl 'PRIVATE KEY' ${directory} ${directory}.public`), `${directory}/pooler.key`);
+    } finally {
+      await heal();
+    }
+    await expectBothAddresses(web);
+    await expectCurrentCa(web);
   });
 
   test("a proxy whose token has no CA changes to TLS by itself", async () => {
@@ -158,7 +177,7 @@ withMachines("a proxy's trust in its cluster", () => {
     await node.waitForCommand("cat /tmp/heard", /HTTP connection 10/);
     await web.run(`${psql(pooledUrl)} &> /dev/null &`);
     await web.waitForCommand("cat /var/log/pg_replica-proxy.log", /certificate verify failed/);
-    assert.match(await web.run(psql(url), { status: 2 }), /certificate verify failed|timeout expired/);
+    assert.match(await web.run(psql(url), { status: 2 }), /certificate verify failed|timeout expired|no primary/);
     assert.match(await web.run("pg_replica doctor", { status: 2 }), /has not proved that it is a member/);
     assert.doesNotMatch(await node.run("cat /tmp/heard"), /Bearer|[0-9a-f]{64}|secret/);
     assert.equal(await web.run(`cat ${directory}/follow.json`), saved);

@@ -101,6 +101,8 @@ class Controller {
       table: this.#routes,
       nodes: this.#nodes,
       isRevoked,
+      trust: () => this.#settings.trust,
+      savePublicCa: () => this.#updateSettings(this.#routes.best(performance.now())),
       log,
     });
     this.#programs = new ReplacedPrograms(directory, settings.port);
@@ -201,7 +203,7 @@ class Controller {
     if (!isOwnDirectory) return;
     try {
       if (writePoolerTrust(this.#directory, this.#settings.trust)) this.#pooler.requestReload();
-      writePublicCa(this.#directory, this.#settings.trust);
+      writePublicCa(this.#directory, this.#settings.trust, this.#proxy.certificate.temporary);
     } catch (error) {
       this.#logOnce("could not save the cluster's CA certificates", error);
     }

@@ -7,14 +7,17 @@ import { Queue } from "../../../../storage/queue.js";
 import { StaleStandbys } from "../../state/keeping-up.js";
 import type { PrimaryAccess } from "../../state/lockouts.js";
 import type { PoolerGoal, PoolerProblem, PoolerReport, Route, RouteTable } from "../../state/route.js";
+import type { ClusterTrust } from "../../state/trust.js";
 import { iniSetting, poolerPaths, readIni } from "../directory/files.js";
 import { closedRouting } from "../directory/haproxy-files.js";
 import { admittedNetworks, isLocalProxy, type ProxySettings, readProxySettings } from "../directory/settings.js";
+import { verificationOf } from "../directory/trust-files.js";
 import { Haproxy, type HaproxyGoal } from "../haproxy/haproxy.js";
 import { ProxyRoutes } from "../haproxy/routes.js";
 import type { NodeAddresses } from "../nodes/addresses.js";
 import { LostServers } from "../nodes/lost-servers.js";
 import { pgbouncerPid, pgbouncerVersion } from "../processes/pgbouncer.js";
+import { RefusalCertificate } from "../refusal/certificate.js";
 import { Refuser } from "../refusal/refuser.js";
 import { checkOwnAddresses } from "./address-check.js";
 
@@ -24,10 +27,14 @@ export interface ProxyOptions {
   readonly table: RouteTable;
   readonly nodes: NodeAddresses;
   readonly isRevoked: () => boolean;
+  readonly trust: () => ClusterTrust | undefined;
+  /** Updates the applications' copy of the CA, with the `temporary` certificate of `ProxyController.certificate`. */
+  readonly savePublicCa: () => void;
   readonly log: (text: string) => void;
 }
 
 export class ProxyController {
+  readonly certificate: RefusalCertificate;
   readonly #options: ProxyOptions;
   readonly #stale = new StaleStandbys();
   readonly #lost = new LostServers();
@@ -46,6 +53,7 @@ export class ProxyController {
   constructor(options: ProxyOptions) {
     const { directory, log } = options;
     this.#options = options;
+    this.certificate = new RefusalCertificate(directory);
     this.#routes = new ProxyRoutes(options.nodes);
     this.#haproxy = new Haproxy(directory, log);
     this.#settings = readProxySettings(directory);
@@ -54,7 +62,8 @@ export class ProxyController {
   /** Opens the sockets to which both proxies send their clients while there is no primary. */
   listen(): void {
     const { directory, table, log } = this.#options;
-    new Refuser(directory, () => table.goal(performance.now()).refusal ?? "the cluster has no primary").listen(log);
+    const reason = () => table.goal(performance.now()).refusal ?? "the cluster has no primary";
+    new Refuser(directory, this.certificate, reason).listen(log);
   }
 
   get report(): Pick<PoolerReport, "addresses" | "access"> {
@@ -115,16 +124,36 @@ export class ProxyController {
     } catch {
       // `readFiles` reports an invalid file.
     }
-    const { refusal } = this.#options.table.goal(performance.now());
-    if (refusal !== undefined && refusal !== this.#refusal && !this.#options.isRevoked())
-      this.#options.log(`refusing the clients that would have to wait: ${refusal}`);
-    this.#refusal = refusal;
+    this.#noteRefusal(this.#options.isRevoked() ? undefined : this.#options.table.goal(performance.now()).refusal);
     if (this.#settings === null) return;
     const goal = this.#goal(this.#settings);
     const failure = await this.#haproxy.converge(goal).then(() => null, describeError);
     if (failure !== null && failure !== this.#failure) this.#options.log(`could not control HAProxy: ${failure}`);
     this.#failure = failure;
   });
+
+  #noteRefusal(refusal: string | undefined): void {
+    if (refusal === this.#refusal) return;
+    // The controller's next round removes it from the applications' file, so that no client waits for the disk.
+    if (refusal === undefined) this.certificate.dropTemporary();
+    else {
+      if (this.#refusal === undefined) this.#publishCertificate();
+      this.#options.log(`refusing the clients that would have to wait: ${refusal}`);
+    }
+    this.#refusal = refusal;
+  }
+
+  #publishCertificate(): void {
+    const { directory, trust, savePublicCa, log } = this.#options;
+    try {
+      // The operator's own CA may have issued PgBouncer's certificate, which the clients on all hosts then accept.
+      if (this.#settings === null || !verificationOf(directory, trust())?.coversLoopback) return;
+      this.certificate.createTemporary();
+      savePublicCa();
+    } catch (error) {
+      log(`clients that verify the server will not see why they are refused: ${describeError(error)}`);
+    }
+  }
 
   get primaryAccess(): PrimaryAccess {
     const access = this.#routes.primaryAccess;

@@ -31,8 +31,10 @@ export function writePoolerTrust(directory: string, trust: ClusterTrust | undefi
   return update(version, before.replace(serverTlsLines, "") + settings, 0o600) || hasNewCa;
 }
 
-export function writePublicCa(directory: string, trust: ClusterTrust | undefined): void {
-  if (trust !== undefined && existsSync(publicDirectory(directory))) update(publicCaFile(directory), trust.ca, 0o644);
+/** @param temporary see `RefusalCertificate`. It comes last, because some drivers read only the first certificate. */
+export function writePublicCa(directory: string, trust: ClusterTrust | undefined, temporary?: string): void {
+  if (trust === undefined || !existsSync(publicDirectory(directory))) return;
+  update(publicCaFile(directory), temporary === undefined ? trust.ca : `${trust.ca.trimEnd()}\n${temporary}`, 0o644);
 }
 
 /** How an application on this host verifies the servers. */

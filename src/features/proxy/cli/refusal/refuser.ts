@@ -5,12 +5,12 @@
 
 import { rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
-import { createSecureContext, type SecureContext, TLSSocket } from "node:tls";
+import { TLSSocket } from "node:tls";
 import { describeError } from "../../../../cli/errors.js";
 import { protocolMessage } from "../../../../postgres/client/libpq.js";
-import { readTextSync } from "../../../../storage/limited-read.js";
 import { iniSetting, poolerPaths, readIni } from "../directory/files.js";
 import { haproxyPaths } from "../directory/haproxy-files.js";
+import type { RefusalCertificate } from "./certificate.js";
 
 /** The codes that take the place of a startup packet's protocol version. */
 const requests = { cancel: 80877102, tls: 80877103, gss: 80877104 };
@@ -18,7 +18,6 @@ const tlsHandshakeByte = 0x16;
 /** PostgreSQL's own limit. */
 const maxStartupBytes = 10_000;
 const startupTimeoutMs = 5000;
-const certificateLifeMs = 10_000;
 /**
  * From version 1.26 on, PgBouncer precedes a client's query with one that sets all of the client's parameters, and would hide an
  * error there. It is recognized by these parts, because a client's own SET must not appear to succeed.
@@ -28,10 +27,11 @@ const poolerSettings = ["SET client_encoding=", "SET DateStyle=", "SET standard_
 export class Refuser {
   readonly #directory: string;
   readonly #reason: () => string;
-  #tls: { readonly context: SecureContext; readonly untilMs: number } | null = null;
+  readonly #certificate: RefusalCertificate;
 
-  constructor(directory: string, reason: () => string) {
+  constructor(directory: string, certificate: RefusalCertificate, reason: () => string) {
     this.#directory = directory;
+    this.#certificate = certificate;
     this.#reason = reason;
   }
 
@@ -105,14 +105,8 @@ export class Refuser {
     setTimeout(() => socket.destroy(), startupTimeoutMs).unref();
   }
 
-  /** Uses PgBouncer's certificate. A proxy has none that could pass for a node's. */
   #encrypt(socket: Socket): Socket {
-    if (this.#tls === null || performance.now() >= this.#tls.untilMs) {
-      const { cert, key } = poolerPaths(this.#directory);
-      const context = createSecureContext({ cert: readTextSync(cert), key: readTextSync(key) });
-      this.#tls = { context, untilMs: performance.now() + certificateLifeMs };
-    }
-    const options = { isServer: true, secureContext: this.#tls.context, ALPNProtocols: ["postgresql"] };
+    const options = { isServer: true, secureContext: this.#certificate.context, ALPNProtocols: ["postgresql"] };
     return new TLSSocket(socket, options).on("error", () => {});
   }
 }

@@ -1,14 +1,11 @@
 /** Writes PgBouncer's and the controller's files, and registers the key. A second run keeps the key, certificate and local.ini. */
-import { execFileSync } from "node:child_process";
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync } from "node:fs";
-import { hostname, networkInterfaces } from "node:os";
 import { resolve } from "node:path";
 import { type AgentClient, readInformedView } from "../../../../cli/client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../../../../cli/errors.js";
 import { replaceFileDurably } from "../../../../storage/durable-file.js";
 import { readTextSync } from "../../../../storage/limited-read.js";
-import { alternativeNames, loopbackHosts } from "../../../../transport/pki.js";
 import type { ServerAddress } from "../../state/route.js";
 import {
   type ControllerSettings,
@@ -24,6 +21,7 @@ import {
 } from "../directory/files.js";
 import { poolerHba } from "../directory/hba.js";
 import { describeSource, type Sources, saveSources } from "../directory/renewals.js";
+import { type KeyPair, selfSignedKeyPair } from "../directory/self-signed.js";
 import { writePoolerTrust, writePublicCa } from "../directory/trust-files.js";
 import { type Credentials, namesOfKey, obtainCredentials } from "./credentials.js";
 
@@ -152,8 +150,6 @@ export function readCertificate(file: string | undefined, option: string): strin
   return file === undefined ? undefined : readPem(file, option, (text) => new X509Certificate(text));
 }
 
-type KeyPair = { readonly cert: string; readonly key: string };
-
 function readKeyPair(options: Pick<GenerateOptions, "cert" | "key">): KeyPair | null {
   const cert = readCertificate(options.cert, "--cert");
   if (cert === undefined && options.key === undefined) return null;
@@ -163,24 +159,4 @@ function readKeyPair(options: Pick<GenerateOptions, "cert" | "key">): KeyPair | 
   const key = readPem(options.key, "--key", createPrivateKey);
   if (new X509Certificate(cert).checkPrivateKey(createPrivateKey(key))) return { cert, key };
   throw new CliError("bad-usage", `key "${options.key}" does not match certificate "${options.cert}"`);
-}
-
-/** Names every host that `uri` may print for this machine. */
-export function selfSignedKeyPair(address = hostname()): KeyPair {
-  const own = Object.values(networkInterfaces()).flatMap((all = []) =>
-    all.flatMap((one) => (one.scopeid ? [] : one.address)),
-  );
-  const request = [
-    ...["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", "-"],
-    ...["-days", "3650", "-subj", "/CN=pgbouncer"],
-    ...["-addext", `subjectAltName=${alternativeNames([address, hostname(), ...loopbackHosts, ...own])}`],
-  ];
-  try {
-    const pem = execFileSync("openssl", request, { encoding: "utf8", stdio: "pipe" });
-    const split = pem.indexOf("-----BEGIN CERTIFICATE");
-    return { key: pem.slice(0, split), cert: pem.slice(split) };
-  } catch (error) {
-    const message = `could not create a certificate: ${describeError(error)}`;
-    throw new CliError("no-certificate", message, "Install openssl, or use --cert and --key.");
-  }
 }
