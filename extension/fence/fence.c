@@ -74,6 +74,7 @@
 #endif
 
 static ExecutorStart_hook_type previous_executor_start = NULL;
+static ExecutorEnd_hook_type previous_executor_end = NULL;
 static ProcessUtility_hook_type previous_process_utility = NULL;
 static TablespaceCheck check_tablespace = NULL;
 
@@ -155,6 +156,14 @@ check_before_remote_commit(XactEvent event, void *arg)
 		return;
 	pg_replica_hold_commit(event);
 	check_commit("COMMIT");
+}
+
+/* Makes that callback the newest, so that it runs first. Not for the executor, which another library's callback may be running. */
+static void
+precede_remote_commits(void)
+{
+	UnregisterXactCallback(check_before_remote_commit, NULL);
+	RegisterXactCallback(check_before_remote_commit, NULL);
 }
 
 /* ---- statements ---- */
@@ -312,25 +321,36 @@ note_change(char persistence)
 	transaction.changes_rows = persistence == RELPERSISTENCE_PERMANENT;
 }
 
-/*
- * Registers check_before_remote_commit() if the statement writes to a foreign table. Call this after the executor has
- * started, which is when a wrapper connects and registers its callback.
- */
-static void
-watch_foreign_targets(const PlannedStmt *statement)
+/* True if a finished statement has a foreign table as a target, or has routed a row to a foreign partition. */
+static bool
+has_foreign_target(const QueryDesc *query)
 {
-	static bool is_registered = false;
 	int			position = -1;
 	Index		target;
+	ListCell   *cell;
 
-	while ((target = next_target(statement, &position)) != 0)
+	while ((target = next_target(query->plannedstmt, &position)) != 0)
+		if (rt_fetch(target, query->plannedstmt->rtable)->relkind == RELKIND_FOREIGN_TABLE)
+			return true;
+	foreach(cell, query->estate->es_tuple_routing_result_relations)
+		if (((const ResultRelInfo *) lfirst(cell))->ri_FdwRoutine != NULL)
+			return true;
+	return false;
+}
+
+/* Registers check_before_remote_commit() after the first write to a foreign table. By then, the wrapper has registered its own. */
+static void
+executor_end(QueryDesc *query)
+{
+	static bool is_registered = false;
+
+	if (changes_rows(query) && !is_registered && !(query->estate->es_top_eflags & EXEC_FLAG_EXPLAIN_ONLY) &&
+		has_foreign_target(query))
 	{
-		if (!is_registered && rt_fetch(target, statement->rtable)->relkind == RELKIND_FOREIGN_TABLE)
-		{
-			RegisterXactCallback(check_before_remote_commit, &is_registered);
-			is_registered = true;
-		}
+		RegisterXactCallback(check_before_remote_commit, &is_registered);
+		is_registered = true;
 	}
+	(previous_executor_end ? previous_executor_end : standard_ExecutorEnd) (query);
 }
 
 static void
@@ -357,11 +377,8 @@ executor_start(QueryDesc *query, int eflags)
 		previous_executor_start(query, eflags);
 	else
 		standard_ExecutorStart(query, eflags);
-	if (!writes)
-		return;
-	if (!transaction.changes_rows)
+	if (writes && !transaction.changes_rows)
 		note_change(persistence_of_targets(statement, query->estate));
-	watch_foreign_targets(query->plannedstmt);
 }
 
 bool
@@ -480,16 +497,10 @@ check_utility(const Node *statement)
 		return;
 	pg_replica_guard_marker(statement);
 	state = check_statement();
+	/* This covers the remote writes that no statement shows, such as those of a remote view that is only read. */
 	if (IsA(statement, TransactionStmt) && ((const TransactionStmt *) statement)->kind == TRANS_STMT_COMMIT &&
 		(state != FENCE_CLEAR || pg_replica_is_stalled()))
-	{
-		/*
-		 * Make our callback the newest, so that it runs first. This also covers the remote writes that no plan shows,
-		 * such as COPY and rows routed to a foreign partition.
-		 */
-		UnregisterXactCallback(check_before_remote_commit, NULL);
-		RegisterXactCallback(check_before_remote_commit, NULL);
-	}
+		precede_remote_commits();
 	/* Let a transaction begin and end without the check for reads, because those statements read nothing. */
 	if (!IsA(statement, TransactionStmt) || pg_replica_finishes_prepared(statement))
 		state = admit_read(state, state != FENCE_CLEAR && needs_lease(statement));
@@ -548,6 +559,7 @@ process_utility(UTILITY_PARAMETERS)
 	/* Inspect the statement first, because the standard function may free the tree of a transaction statement. */
 	bool		needs_recheck = needs_lease_recheck(statement->utilityStmt);
 	bool		finishes_prepared = pg_replica_finishes_prepared(statement->utilityStmt);
+	bool		copies_in = IsA(statement->utilityStmt, CopyStmt) && ((const CopyStmt *) statement->utilityStmt)->is_from;
 	bool		is_repair;
 	uint64		token_version;
 
@@ -557,6 +569,9 @@ process_utility(UTILITY_PARAMETERS)
 	token_version = pg_replica_token_version();
 	FAULT_POINT("statement_checked");
 	(previous_process_utility ? previous_process_utility : standard_ProcessUtility) (UTILITY_ARGUMENTS);
+	/* No hook shows whether COPY has sent rows to a foreign server. */
+	if (copies_in)
+		precede_remote_commits();
 	/* Record the end of a prepared transaction here, because no transaction callback sees its commit. */
 	if (finishes_prepared)
 		pg_replica_note_commit(XactLastRecEnd);
@@ -723,6 +738,8 @@ pg_replica_install_statement_fence(TablespaceCheck check)
 	TYPED_SETTING(bool, pg_replica_find_setting("transaction_read_only"))->assign_hook = note_chosen_mode;
 	previous_executor_start = ExecutorStart_hook;
 	ExecutorStart_hook = executor_start;
+	previous_executor_end = ExecutorEnd_hook;
+	ExecutorEnd_hook = executor_end;
 	previous_process_utility = ProcessUtility_hook;
 	ProcessUtility_hook = process_utility;
 }

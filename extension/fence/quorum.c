@@ -46,6 +46,13 @@ pg_replica_commit_is_covered(void)
 		!pg_replica_commit_is_relaxed();
 }
 
+/* True if the process waits for WAL that the standbys have not flushed. Takes no lock, and is safe in a signal handler. */
+bool
+pg_replica_waits_for_flush(volatile PGPROC *proc)
+{
+	return proc->syncRepState == SYNC_REP_WAITING && proc->waitLSN > *(volatile XLogRecPtr *) &WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH];
+}
+
 /*
  * Returns true if the synchronous standbys have flushed the WAL up to `lsn`. The position only grows and a backend that waited
  * has already seen it, so the lock is usually unnecessary.

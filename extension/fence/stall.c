@@ -19,9 +19,7 @@
 #include "pgstat.h"
 #include "port/atomics.h"
 #include "postmaster/autovacuum.h"
-#include "replication/syncrep.h"
 #include "replication/walsender.h"
-#include "replication/walsender_private.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
 #include "storage/proc.h"
@@ -33,6 +31,7 @@
 #include "base/common.h"
 #include "base/lease.h"
 #include "fence/lapse.h"
+#include "fence/quorum.h"
 #include "fence/stall.h"
 
 #define STALL_MS 3000
@@ -47,7 +46,7 @@ typedef struct StallShared
 	pg_atomic_uint64 clear_until_ns;
 	char		padding[PG_CACHE_LINE_SIZE];
 
-	/* When each process began its commit, or 0, by the index of its PGPROC. */
+	/* The earliest time at which each committing process can have begun to wait, or 0, by the index of its PGPROC. */
 	pg_atomic_uint64 began_ns[FLEXIBLE_ARRAY_MEMBER];
 } StallShared;
 
@@ -115,33 +114,34 @@ pg_replica_stop_commit_clock(void)
 	clock_is_running = false;
 }
 
-/* A commit that waits only for replay, under remote_apply, does not count. It says nothing about the other commits. */
-static bool
-waits_for_flush(volatile PGPROC *proc)
-{
-	return proc->syncRepState == SYNC_REP_WAITING && proc->waitLSN > *(volatile XLogRecPtr *) &WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH];
-}
-
-/* Also renews clear_until_ns, which considers every commit in progress, because any of them may be about to wait. */
+/*
+ * Also renews clear_until_ns. No hook marks the start of a wait for the standbys, so the scan restarts the clock of each commit that
+ * is doing something else: queuing behind a NOTIFY, flushing to a slow disk, or waiting for replay under remote_apply. Such a
+ * delay says nothing about the standbys. Each status request of the agent is a scan, so little of that time is ever counted.
+ */
 int64
 pg_replica_oldest_wait_ms(void)
 {
 	uint64		now_ns = pg_replica_boottime_ns();
 	uint64		earliest_ns = now_ns;
-	int64		oldest_ms = -1;
+	bool		has_waiter = false;
 
 	for (int i = 0; i < MaxBackends; i++)
 	{
-		uint64		began_ns = Min(pg_atomic_read_u64(&shared->began_ns[i]), now_ns);
+		uint64		began_ns = pg_atomic_read_u64(&shared->began_ns[i]);
 
 		if (began_ns == 0)
 			continue;
-		earliest_ns = Min(earliest_ns, began_ns);
-		if (waits_for_flush(&ProcGlobal->allProcs[i]))
-			oldest_ms = Max(oldest_ms, (int64) ((now_ns - began_ns) / NANOS_PER_MILLI));
+		if (pg_replica_waits_for_flush(&ProcGlobal->allProcs[i]))
+		{
+			has_waiter = true;
+			earliest_ns = Min(earliest_ns, began_ns);
+		}
+		else if (began_ns < now_ns)
+			(void) pg_atomic_compare_exchange_u64(&shared->began_ns[i], &began_ns, now_ns);
 	}
 	pg_atomic_write_u64(&shared->clear_until_ns, earliest_ns + STALL_MS * NANOS_PER_MILLI);
-	return oldest_ms;
+	return has_waiter ? (int64) ((now_ns - earliest_ns) / NANOS_PER_MILLI) : -1;
 }
 
 /* Workers are not held. Their number is limited, and nobody abandons their requests. */
@@ -174,13 +174,13 @@ pg_replica_await_end_of_stall(void)
 			 errhint("Run pg_replica doctor to find the cause.")));
 	while ((stall_ms = pg_replica_oldest_wait_ms()) >= STALL_MS && INTERRUPTS_CAN_BE_PROCESSED())
 	{
+		if (stall_ms >= SHORT_OUTAGE_MS)
+			pg_replica_check_statement_timeout();
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, RECHECK_MS, WAIT_EVENT_SYNC_REP);
 		ResetLatch(MyLatch);
 		if (client_has_gone())
 			ClientConnectionLost = InterruptPending = true;
 		CHECK_FOR_INTERRUPTS();
-		if (stall_ms >= SHORT_OUTAGE_MS)
-			pg_replica_check_statement_timeout();
 	}
 	/* Set the latch again, because the loop may have consumed a wakeup that was meant for the caller. */
 	SetLatch(MyLatch);

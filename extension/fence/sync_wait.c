@@ -565,8 +565,11 @@ finish_prepared_as_repair(UTILITY_PARAMETERS)
 static void
 process_utility(UTILITY_PARAMETERS)
 {
-	/* Inspect the statement first, because the standard function may free the tree of a transaction statement. */
-	bool		finishes = pg_replica_finishes_prepared(statement->utilityStmt);
+	/*
+	 * Inspect the statement first, because the standard function may free the tree of a transaction statement. After a
+	 * savepoint, PostgreSQL rejects it without aborting the transaction, so nothing would end what begin() starts.
+	 */
+	bool		finishes = pg_replica_finishes_prepared(statement->utilityStmt) && !IsSubTransaction();
 
 	if (IsA(statement->utilityStmt, AlterSystemStmt))
 	{

@@ -18,6 +18,7 @@
 #include "libpq/libpq-be.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "replication/syncrep.h"
 #include "storage/proc.h"
 #include "tcop/tcopprot.h"
 
@@ -25,6 +26,7 @@
 #include "base/lease.h"
 #include "fence/dependents.h"
 #include "fence/lapse.h"
+#include "fence/quorum.h"
 #include "fence/termination.h"
 
 #define WAIT_CLASS_MASK 0xFF000000U
@@ -44,6 +46,13 @@ waits_before_record(void)
 	return class == PG_WAIT_LOCK || class == PG_WAIT_EXTENSION;
 }
 
+/* True while a commit that the standbys have flushed waits for their replay, under remote_apply. No failover can remove it. */
+static bool
+waits_only_for_replay(void)
+{
+	return ((volatile PGPROC *) MyProc)->syncRepState == SYNC_REP_WAITING && !pg_replica_waits_for_flush(MyProc);
+}
+
 /*
  * Neither sign of a shutdown is enough alone. The postmaster's signal can merge with one that is still pending, and the postmaster
  * goes on if it cannot write its lock file. It signals a background worker for other reasons too.
@@ -57,8 +66,8 @@ is_shutdown(const siginfo_t *info)
 static bool
 must_defer(const siginfo_t *info)
 {
-	return (uint32) pg_replica_published_promise() > 0 && !waits_before_record() && !pg_replica_is_sweeping() &&
-		!is_shutdown(info);
+	return (uint32) pg_replica_published_promise() > 0 && !waits_before_record() && !waits_only_for_replay() &&
+		!pg_replica_is_sweeping() && !is_shutdown(info);
 }
 
 static void

@@ -150,6 +150,13 @@ export class FakeAgentServer extends Server {
     return this;
   }
 
+  async oldestCommitWaitMs(): Promise<number | undefined> {
+    const id = 1_000_000 + this.messages("status").length;
+    await this.say({ type: "status", id });
+    const { status } = await this.message("status", (message) => message.id === id);
+    return (status as { oldestCommitWaitMs?: number }).oldestCommitWaitMs;
+  }
+
   async markerKey(): Promise<string> {
     const { config } = await this.message("config");
     return (config as { markerKey: string }).markerKey;

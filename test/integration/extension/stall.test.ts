@@ -112,6 +112,42 @@ describe("commits during a stall", () => {
     await waitForExit(backendPid(client));
   });
 
+  it("the time that a commit has queued behind a NOTIFY does not count as a stall", async () => {
+    const options = "-c pg_replica.honor_synchronous_commit=on -c synchronous_commit=remote_write";
+    const [ahead, queued] = [await server.connect({ options }), await server.connect()];
+    await standby.freeze();
+    const first = new Attempt(ahead.query(`${insert("ahead")}; NOTIFY n`));
+    await waitsForStandby(server, backendPid(ahead));
+    waiter = new Attempt(queued.query(`${insert("queued")}; NOTIFY n`));
+    await server.waitForTrue(
+      `(SELECT wait_event_type FROM pg_stat_activity WHERE pid = ${backendPid(queued)}) = 'Lock'`,
+    );
+    clocks.move(60, "boottime");
+    assert.ok(((await server.oldestCommitWaitMs()) ?? 0) >= 60_000);
+    // A cancel ends the wait of an exempt commit.
+    await server.value(`SELECT pg_cancel_backend(${backendPid(ahead)})`);
+    await first.acknowledged();
+    await waitsForStandby(server, backendPid(queued));
+    assert.ok(((await server.oldestCommitWaitMs()) ?? Number.NaN) < 60_000);
+  });
+
+  it("a commit is held before a foreign partition commits", async () => {
+    await server.value(`CREATE EXTENSION postgres_fdw;
+      CREATE SERVER itself FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '${server.directory}', port '${server.port}');
+      CREATE USER MAPPING FOR postgres SERVER itself;
+      CREATE UNLOGGED TABLE shard (n int);
+      CREATE TABLE routed (n int) PARTITION BY LIST (n);
+      CREATE TABLE near PARTITION OF routed FOR VALUES IN (0);
+      CREATE FOREIGN TABLE far PARTITION OF routed DEFAULT SERVER itself OPTIONS (table_name 'shard')`);
+    await stall();
+    for (const sql of ["INSERT INTO routed VALUES (0), (1)", "COPY routed FROM PROGRAM 'seq 0 1'"]) {
+      const { pid, attempt } = await held(sql);
+      await server.value(`SELECT pg_cancel_backend(${pid})`);
+      assert.equal((await attempt.failed()).code, "57014");
+      assert.equal(await server.value("SELECT count(*) FROM shard"), "0", sql);
+    }
+  });
+
   it("nothing is held that would not wait for a standby, and neither is COMMIT PREPARED", async () => {
     const client = await server.connect();
     await client.query("CREATE TEMP TABLE mine (n int)");

@@ -181,6 +181,33 @@ describe("waiting for a standby in quorum mode", () => {
     assert.equal(await server.value(row("queued")), false);
   });
 
+  it("leaves a commit that the standby has flushed, and that waits only for its replay, to be terminated", async () => {
+    const client = await server.connect({ options: "-c synchronous_commit=remote_apply" });
+    const pid = await backendPid(client);
+    await standby.value("SELECT pg_wal_replay_pause()");
+    try {
+      // Replay notices the pause only after a record.
+      await server.value(insert("pause"));
+      const attempt = new Attempt(client.query(insert("unapplied")));
+      await waitsForStandby(server, pid);
+      await server.value(insert("flushed later"));
+      await server.value(`SELECT pg_terminate_backend(${pid})`);
+      await attempt.failed();
+      await waitFor("the end of its process", () => !processIsAlive(pid));
+    } finally {
+      await standby.value("SELECT pg_wal_replay_resume()");
+    }
+    await replicated(row("unapplied"));
+  });
+
+  it("does not begin for a COMMIT PREPARED that is rejected after a savepoint", async () => {
+    const client = await server.connect();
+    await client.query("BEGIN; SAVEPOINT s");
+    await assert.rejects(client.query("COMMIT PREPARED 'none'"), { code: "25001" });
+    await client.query("ROLLBACK TO s");
+    await assert.rejects(client.query("SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(5)"), { code: "57P01" });
+  });
+
   it("also applies to a write that finds an unconfirmed row, even an unflushed one, and changes nothing", async () => {
     const again = "INSERT INTO t SELECT 'found' WHERE NOT EXISTS (SELECT FROM t WHERE way = 'found')";
     const clients = [await server.connect(), await server.connect()] as const;
@@ -211,12 +238,7 @@ describe("waiting for a standby in quorum mode", () => {
   });
 
   it("shows in the server's status, as the age of the oldest waiting commit", async () => {
-    const age = async () => {
-      const id = 1_000_000 + server.messages("status").length;
-      await server.say({ type: "status", id });
-      const { status } = await server.message("status", (message) => message.id === id);
-      return (status as { oldestCommitWaitMs?: number }).oldestCommitWaitMs;
-    };
+    const age = () => server.oldestCommitWaitMs();
     assert.equal(await age(), undefined);
     const { attempt } = await start({ name: "", commit: (c) => c.query(insert("aged")), seen: "" });
     await waitFor("the commit to age", async () => ((await age()) ?? 0) > 200);
