@@ -46,11 +46,18 @@ pg_replica_commit_is_covered(void)
 		!pg_replica_commit_is_relaxed();
 }
 
-/* True if the process waits for WAL that the standbys have not flushed. Takes no lock, and is safe in a signal handler. */
+/* Reads the position up to which the standbys have flushed, without its lock. On a 32-bit machine, the value can be torn. */
+XLogRecPtr
+pg_replica_confirmed_lsn(void)
+{
+	return *(volatile XLogRecPtr *) &WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH];
+}
+
+/* True if the process waits for WAL that the standbys have not flushed. Safe in a signal handler. */
 bool
 pg_replica_waits_for_flush(volatile PGPROC *proc)
 {
-	return proc->syncRepState == SYNC_REP_WAITING && proc->waitLSN > *(volatile XLogRecPtr *) &WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH];
+	return proc->syncRepState == SYNC_REP_WAITING && proc->waitLSN > pg_replica_confirmed_lsn();
 }
 
 /*
@@ -63,7 +70,7 @@ pg_replica_is_confirmed(XLogRecPtr lsn)
 	XLogRecPtr	confirmed;
 
 #ifdef PG_HAVE_8BYTE_SINGLE_COPY_ATOMICITY
-	if (*(volatile XLogRecPtr *) &WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH] >= lsn)
+	if (pg_replica_confirmed_lsn() >= lsn)
 		return true;
 #endif
 	LWLockAcquire(SyncRepLock, LW_SHARED);

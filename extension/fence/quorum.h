@@ -13,6 +13,7 @@
 extern bool pg_replica_in_quorum_mode(void);
 extern bool pg_replica_commit_is_relaxed(void);
 extern bool pg_replica_commit_is_covered(void);
+extern XLogRecPtr pg_replica_confirmed_lsn(void);
 extern bool pg_replica_waits_for_flush(volatile PGPROC *proc);
 extern bool pg_replica_is_confirmed(XLogRecPtr lsn);
 

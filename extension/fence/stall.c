@@ -35,7 +35,10 @@
 #include "fence/stall.h"
 
 #define STALL_MS 3000
-/* A held commit observes statement_timeout only once the stall is this old, so that a short outage causes no error. */
+/*
+ * A held commit observes statement_timeout only once the standbys have confirmed nothing for this long. So a short outage causes no
+ * error, and neither do standbys that work through the WAL of a bulk load.
+ */
 #define SHORT_OUTAGE_MS 5000
 #define RECHECK_MS 50
 
@@ -44,6 +47,9 @@ typedef struct StallShared
 {
 	/* No stall can begin before this time. It spares almost every commit a scan of the processes. */
 	pg_atomic_uint64 clear_until_ns;
+	/* The position that the standbys had confirmed at the last scan, and when a scan first saw it. */
+	pg_atomic_uint64 confirmed;
+	pg_atomic_uint64 confirmed_ns;
 	char		padding[PG_CACHE_LINE_SIZE];
 
 	/* The earliest time at which each committing process can have begun to wait, or 0, by the index of its PGPROC. */
@@ -80,6 +86,8 @@ pg_replica_stall_attach(void)
 	if (found)
 		return;
 	pg_atomic_init_u64(&shared->clear_until_ns, 0);
+	pg_atomic_init_u64(&shared->confirmed, InvalidXLogRecPtr);
+	pg_atomic_init_u64(&shared->confirmed_ns, 0);
 	for (int i = 0; i < max_backends(); i++)
 		pg_atomic_init_u64(&shared->began_ns[i], 0);
 }
@@ -114,6 +122,18 @@ pg_replica_stop_commit_clock(void)
 	clock_is_running = false;
 }
 
+static void
+note_progress(uint64 now_ns)
+{
+	XLogRecPtr	confirmed = pg_replica_confirmed_lsn();
+
+	if (confirmed == pg_atomic_read_u64(&shared->confirmed))
+		return;
+	/* The exchange is a barrier, so whoever finds the new position also finds its time. */
+	(void) pg_atomic_exchange_u64(&shared->confirmed_ns, now_ns);
+	pg_atomic_write_u64(&shared->confirmed, confirmed);
+}
+
 /*
  * Also renews clear_until_ns. No hook marks the start of a wait for the standbys, so the scan restarts the clock of each commit that
  * is doing something else: queuing behind a NOTIFY, flushing to a slow disk, or waiting for replay under remote_apply. Such a
@@ -126,6 +146,7 @@ pg_replica_oldest_wait_ms(void)
 	uint64		earliest_ns = now_ns;
 	bool		has_waiter = false;
 
+	note_progress(now_ns);
 	for (int i = 0; i < MaxBackends; i++)
 	{
 		uint64		began_ns = pg_atomic_read_u64(&shared->began_ns[i]);
@@ -174,7 +195,8 @@ pg_replica_await_end_of_stall(void)
 			 errhint("Run pg_replica doctor to find the cause.")));
 	while ((stall_ms = pg_replica_oldest_wait_ms()) >= STALL_MS && INTERRUPTS_CAN_BE_PROCESSED())
 	{
-		if (stall_ms >= SHORT_OUTAGE_MS)
+		if (stall_ms >= SHORT_OUTAGE_MS &&
+			pg_replica_boottime_ns() >= pg_atomic_read_u64(&shared->confirmed_ns) + SHORT_OUTAGE_MS * NANOS_PER_MILLI)
 			pg_replica_check_statement_timeout();
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, RECHECK_MS, WAIT_EVENT_SYNC_REP);
 		ResetLatch(MyLatch);

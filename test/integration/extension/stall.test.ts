@@ -37,11 +37,13 @@ describe("commits during a stall", () => {
   });
 
   /** Leaves one commit waiting, ages it past a short outage, and returns its PID. */
-  async function stall(): Promise<number> {
+  async function stall(sql = "UPDATE hot SET n = n + 1"): Promise<number> {
     const client = await server.connect();
     await standby.freeze();
-    waiter = new Attempt(client.query("UPDATE hot SET n = n + 1"));
+    waiter = new Attempt(client.query(sql));
     await waitsForStandby(server, backendPid(client));
+    // As with a real agent, a request for the status lets the server note what the standby has confirmed.
+    await server.oldestCommitWaitMs();
     clocks.move(6, "boottime");
     return backendPid(client);
   }
@@ -98,6 +100,38 @@ describe("commits during a stall", () => {
     await attempt.acknowledged();
     assert.equal(notices.length, 1);
     await waitFor("the row on the standby", async () => (await standby.value(row("patient"))) === true);
+  });
+
+  it("a held commit does not time out while a standby that is far behind makes progress", async () => {
+    const from = String(await server.value("SELECT pg_current_wal_flush_lsn()"));
+    let flushed = BigInt(String(await server.value(`SELECT '${from}'::pg_lsn - '0/0'`)));
+    const slow = await server.walsender("postgres", "b", "true");
+    const stream = new Attempt(slow.query(`START_REPLICATION ${from}`));
+    const confirmOneByte = () => {
+      const report = Buffer.alloc(39);
+      report.write("d\0\0\0\x26r", "latin1");
+      flushed += 1n;
+      for (const offset of [6, 14]) report.writeBigUInt64BE(flushed, offset);
+      slow.connection.stream.write(report);
+    };
+    const client = await server.connect();
+    await client.query(`BEGIN; ${insert("behind a load")}; SET LOCAL statement_timeout = '1s'`);
+    await stall("CREATE TABLE loaded AS SELECT generate_series(1, 1000)");
+    await waitFor("the slow standby's first report", async () => {
+      confirmOneByte();
+      return server.value(
+        `SELECT count(*) > 0 FROM pg_stat_replication WHERE flush_lsn > '${from}' AND replay_lsn IS NULL`,
+      );
+    });
+    const { pid, attempt } = await held("COMMIT", client);
+    await waitFor("its timeout to pass", () => {
+      confirmOneByte();
+      return server.value(`SELECT clock_timestamp() - query_start > '1300ms' FROM pg_stat_activity WHERE pid = ${pid}`);
+    });
+    standby.thaw();
+    await attempt.acknowledged();
+    slow.connection.stream.destroy();
+    await stream.failed();
   });
 
   it("an abandoned request does not keep waiting for a row that a waiting commit has locked", async () => {
