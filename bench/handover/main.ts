@@ -79,6 +79,7 @@ runBenchmark("handover", async () => {
   });
   const megabytes = wholeNumber("--megabytes", values.megabytes);
   const settings = {
+    "pg_replica.synchronous": "async",
     fsync: "on",
     "pg_replica.node_path": values.node,
     // Nothing may replace the stopped WAL senders during a load.

@@ -33,10 +33,7 @@ async function modeOf(release: Release): Promise<string> {
 }
 
 export async function measure(release: Release, scenario: Scenario, bindir: string): Promise<ScenarioResult> {
-  if (!scenario.isPlanned && (await modeOf(release)) !== "quorum") {
-    await release.command("config", "set", "pg_replica.synchronous=quorum", "--yes");
-    await waitFor("quorum mode", async () => (await modeOf(release)) === "quorum", timeoutMs, 500);
-  }
+  await waitFor("quorum mode", async () => (await modeOf(release)) === "quorum", timeoutMs, 500);
   const synchronous = await modeOf(release);
   const table = `writes_${Date.now()}`;
   await prepareTable(release.service, table);

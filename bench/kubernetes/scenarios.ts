@@ -8,7 +8,7 @@ import { checkSidecars } from "./sidecar.js";
 import { changeValues, updateWithPodDown } from "./updates.js";
 
 export interface Scenario {
-  /** If true, no client may see an error. Otherwise the scenario runs in quorum mode. */
+  /** If true, no client may see an error. */
   readonly isPlanned: boolean;
   /** @param recovered waits until a later promotion than at the start accepts writes through the Service */
   run(release: Release, recovered: () => Promise<void>): Promise<void>;

@@ -16,7 +16,9 @@ export async function withBackedUpCluster<T>(
   keep: boolean,
   use: (cluster: DemoCluster) => Promise<T>,
 ): Promise<T> {
-  const cluster = await createCluster({ settings: { fsync: "on", shared_buffers: "256MB", ...readyToArchive } });
+  const cluster = await createCluster({
+    settings: { fsync: "on", shared_buffers: "256MB", "pg_replica.synchronous": "async", ...readyToArchive },
+  });
   const run = async () => {
     await cluster.start();
     await runTool(join(cluster.bindir, "pgbench"), ["-iq", "-s", String(scaleFor(sizeMb)), cluster.connectionString()]);

@@ -37,9 +37,9 @@ export function busySection(kept: Kept<BusyResult>, plots: Map<string, string>):
   const wal = result.rounds.filter(({ row }) => row === "wal").map(({ walMb }) => walMb);
   return `## Failover under load
 
-The write outage of three asynchronous nodes under ${clients} pgbench clients at scale ${scale}, with \`fsync\` on. pg_replica has its default
+The write outage of three nodes under ${clients} pgbench clients at scale ${scale}, with \`fsync\` on. pg_replica has its default
 settings, including the lease of ${leaseMs / 1000} s, and its client goes through ${routeNames[route]}.
-"Bare" is PostgreSQL promoted at the moment of the fault.${patroni === null ? "" : ` Patroni ${patroni.replace(/^patroni /, "")} has its shortest timeouts (\`ttl\` 20).`}
+"Bare" is PostgreSQL promoted at the moment of the fault.${patroni === null ? "" : ` Patroni ${patroni.replace(/^patroni /, "")} is asynchronous, and has its shortest timeouts (\`ttl\` 20).`}
 The clients of the baselines need no proxy, because they are told of the fault.
 ${route === "proxy" ? "The proxy tries again every 0.5 s, so a slightly slower failover can add that much to an outage.\n" : ""}
 ![${title}](../images/failover-busy.svg)

@@ -14,6 +14,7 @@ const usage = `report.sh [--measure [${names.join(",")}]] [--resume]
 const commands: Readonly<Record<keyof Results, string>> = {
   overhead: "bench/overhead.sh --json",
   quorum: "bench/quorum.sh --json",
+  modes: "bench/modes.sh --json",
   footprint: "bench/footprint.sh --json",
   routes: "bench/routes.sh --json",
   proxy: "bench/routes.sh --routes local --cost --pairs 15 --json",

@@ -7,9 +7,11 @@ import { comparison, partNames, parts } from "../resources/footprint-result.js";
 import type { RoutesResult } from "../routes/result.js";
 import type { ScaleResult } from "../scale/result.js";
 import type { SickResult } from "../sick/result.js";
+import type { ModesResult } from "../throughput/modes-result.js";
 import { busySection } from "./busy.js";
 import { hiccupsSection } from "./hiccups.js";
 import { type LifecycleResult, restoresSection, upgradesSection } from "./lifecycle.js";
+import { modesSection } from "./modes.js";
 import { describeMachine, describeRun, type Kept, megabytes, table } from "./parts.js";
 import { barPlot } from "./plot.js";
 import { proxySection, routesSection } from "./routes.js";
@@ -27,6 +29,7 @@ export interface Results {
   readonly busy?: Kept<BusyResult>;
   readonly sick?: Kept<SickResult>;
   readonly quorum?: Kept<QuorumResult>;
+  readonly modes?: Kept<ModesResult>;
   readonly scale?: Kept<ScaleResult>;
   readonly upgrades?: Kept<LifecycleResult>;
   readonly restores?: Kept<LifecycleResult>;
@@ -36,6 +39,7 @@ export interface Results {
 export const resultNames = [
   "overhead",
   "quorum",
+  "modes",
   "footprint",
   "routes",
   "proxy",
@@ -76,6 +80,7 @@ export function report(results: Results): Report {
     ...(results.upgrades === undefined ? [] : [upgradesSection(results.upgrades)]),
     ...(results.restores === undefined ? [] : [restoresSection(results.restores)]),
     ...(results.overhead === undefined ? [] : [overheadSection(results.overhead, plots)]),
+    ...(results.modes === undefined ? [] : [modesSection(results.modes)]),
     ...(results.quorum === undefined ? [] : [quorumSection(results.quorum, plots)]),
     ...(results.footprint === undefined ? [] : [footprintSection(results.footprint, plots)]),
     again,
@@ -101,7 +106,7 @@ const intro = `# Performance
 
 This page reports failover times, overhead and footprint, each with the command that measured it. All nodes and clients share one
 machine, so compare each figure with its baseline. [Benchmarking](../contributing/benchmarking.md) describes the methods, and further
-benchmarks that you can run on your own hardware.`;
+benchmarks that you can run on your own hardware. In figures of a release before 0.10.0, default settings mean asynchronous mode.`;
 
 const again = `## Repeating the measurements
 

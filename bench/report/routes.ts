@@ -8,7 +8,7 @@ export function routesSection(kept: Kept<RoutesResult>): string {
   return `## What clients see
 
 A connected libpq application commits every 10 ms, sets no timeout of its own, and reconnects 50 ms after an error. Each route leads to
-three asynchronous nodes with default settings. A cell has the errors in one round, including failed attempts to connect, over
+three nodes with default settings. A cell has the errors in one round, including failed attempts to connect, over
 ${count} rounds. [Failover under load](#failover-under-load) shows how long the writes stop.
 
 ${table(errorTable(kept.result))}
