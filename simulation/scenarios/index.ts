@@ -46,6 +46,7 @@ import {
   onlyStandbyIsDelayed,
 } from "./lag.js";
 import { failoverAfterRenewal, lateConfirmation, leaderChangeBeforeGrant } from "./leases.js";
+import { modes } from "./modes.js";
 import {
   candidateRemovedDuringOperation,
   lateStepRequests,
@@ -166,6 +167,7 @@ export const scenarios: readonly Scenario[] = [
   candidateRemovedDuringOperation,
   ...lowerSettingsDuringOperation,
   ...updates,
+  ...modes,
   restoreWithoutPrimary,
   restoredMarkerUnreadable,
   lostOnlyCopy,

@@ -8,6 +8,9 @@ import { needsPlainCluster } from "./secure-cluster.js";
 
 export const failoverTimeoutMs = 2000;
 
+/** The settings of a test that needs an acknowledged commit which no standby has. */
+export const asynchronous = { "pg_replica.synchronous": "async" } as const;
+
 export interface Scenarios {
   readonly cluster: () => DemoCluster;
   /** A test that starts once the cluster is healthy. The next test inherits the state that it leaves. */

@@ -14,6 +14,11 @@ export async function pgReplica(cluster: DemoCluster, node: string, ...args: str
   return command(cluster, ...args, "--socket", cluster.node(node).socketPath);
 }
 
+/** Like `pgReplica`, but throws if the command fails. */
+export function succeed(cluster: DemoCluster, node: string, ...args: string[]): Promise<void> {
+  return cluster.run([...args, "--socket", cluster.node(node).socketPath]);
+}
+
 /** pg_replica with exactly these arguments. */
 export async function command(cluster: DemoCluster, ...args: string[]): Promise<Ran> {
   return collect(cluster.spawn(args, "pipe"));

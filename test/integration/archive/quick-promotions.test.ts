@@ -6,7 +6,7 @@ import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { timelineOf } from "../../../src/postgres/formats/wal-chain.js";
-import { useCluster, watchLog } from "../../harness/scenario.js";
+import { asynchronous, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { copyTo, filesOfTimeline, fillSegment, sharedArchive } from "../../support/archives.js";
 import { ask, standing } from "../../support/checks.js";
@@ -14,7 +14,8 @@ import { deadlineMs, roles, waitUntilTrue } from "../../support/slots.js";
 
 const { scenario } = useCluster({
   failoverTimeoutMs: 6000,
-  settings: { archive_mode: "on", archive_command: copyTo("../archive") },
+  // In quorum mode, a crashed primary would be promoted again while the other standby is down.
+  settings: { ...asynchronous, archive_mode: "on", archive_command: copyTo("../archive") },
 });
 
 let tables = 0;

@@ -6,7 +6,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { major } from "../../harness/installation.js";
-import { useCluster, watchLog } from "../../harness/scenario.js";
+import { asynchronous, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { leaveBehind } from "../../support/behind.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
@@ -14,7 +14,9 @@ import { crashWhenReplicated } from "../../support/crash.js";
 import { configureAll } from "../../support/settings.js";
 
 // Switching segments puts the primary up to 16 MB ahead of the frozen standbys.
-const { underLoad } = useCluster({ settings: { archive_mode: "on", "pg_replica.maximum_lag_on_failover": "-1" } });
+const { underLoad } = useCluster({
+  settings: { ...asynchronous, archive_mode: "on", "pg_replica.maximum_lag_on_failover": "-1" },
+});
 
 async function valueAt(cluster: DemoCluster, node: string, expression: string): Promise<string> {
   const [row] = await ask<{ value: string | null }>(cluster, node, `SELECT (${expression})::text AS value`);

@@ -9,7 +9,7 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { readConfig } from "../../../src/features/backups/adapters/config-file.js";
 import { endAtOnce, serversIn } from "../../../src/postgres/os/processes.js";
 import { own, runTool, tryTool } from "../../harness/installation.js";
-import { useCluster, watchLog } from "../../harness/scenario.js";
+import { asynchronous, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { archiverOf, backupsOf, postponeSchedule, setUpBackups, succeed } from "../../support/backups.js";
 import { command, pgReplica, psql } from "../../support/commands.js";
@@ -26,7 +26,11 @@ const { scenario } = useCluster({
   names: [...names, "d"],
   startWith: 3,
   failoverTimeoutMs: 3000,
-  settings: { archive_command: "/usr/local/bin/older-archiver %p", "pg_replica.maximum_lag_on_failover": "-1" },
+  settings: {
+    ...asynchronous,
+    archive_command: "/usr/local/bin/older-archiver %p",
+    "pg_replica.maximum_lag_on_failover": "-1",
+  },
 });
 
 async function sql(cluster: DemoCluster, text: string, url = cluster.connectionString()): Promise<string> {

@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { useCluster, watchLog } from "../../harness/scenario.js";
+import { asynchronous, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor, waitForText } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
 import {
@@ -19,7 +19,10 @@ import { freezeBackends } from "../../support/freeze.js";
 import { setCrashRecoveryTimeout } from "../../support/settings.js";
 
 // The lease is long enough for a whole node to restart on a busy machine.
-const { scenario } = useCluster({ failoverTimeoutMs: 10_000, settings: { "pg_replica.unresponsive_timeout": "5s" } });
+const { scenario } = useCluster({
+  failoverTimeoutMs: 10_000,
+  settings: { ...asynchronous, "pg_replica.unresponsive_timeout": "5s" },
+});
 const deadlineMs = 60_000;
 
 async function lastEvent(cluster: DemoCluster, node: string, kind: string): Promise<string> {

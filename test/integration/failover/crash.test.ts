@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { useCluster, watchLog } from "../../harness/scenario.js";
+import { asynchronous, useCluster, watchLog } from "../../harness/scenario.js";
 import { signal } from "../../signal.js";
 import { ask, expectOnePromotion, settle, standing } from "../../support/checks.js";
 import {
@@ -22,7 +22,10 @@ import { configure } from "../../support/settings.js";
 
 // As in the systemd unit, but without privileges, which a lower score than the postmaster's would need.
 const environment = { PG_OOM_ADJUST_FILE: "/proc/self/oom_score_adj", PG_OOM_ADJUST_VALUE: "1000" };
-const { scenario, underLoad } = useCluster({ host: () => ({ address: "127.0.0.1", environment }) });
+const { scenario, underLoad } = useCluster({
+  settings: asynchronous,
+  host: () => ({ address: "127.0.0.1", environment }),
+});
 
 scenario("the agent has the postmaster's protection from the OOM killer", async (cluster) => {
   const node = cluster.node((await standing(cluster)).primary);

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { useCluster } from "../../harness/scenario.js";
+import { asynchronous, useCluster } from "../../harness/scenario.js";
 import { onOneVersion } from "../../harness/versions.js";
 import { waitFor, waitForText } from "../../harness/wait.js";
 import { knowsOf, leaveBehind, writtenBy } from "../../support/behind.js";
@@ -20,7 +20,7 @@ import { configure, tag } from "../../support/settings.js";
 const { scenario, underLoad } = useCluster({
   // Replay waits for readers for ever, and what is behind by this much is not promoted. A killed server can end in the middle
   // of a record, which is up to a page long and counts as lag.
-  settings: { max_standby_streaming_delay: "-1", "pg_replica.maximum_lag_on_failover": "16kB" },
+  settings: { ...asynchronous, max_standby_streaming_delay: "-1", "pg_replica.maximum_lag_on_failover": "16kB" },
 });
 
 async function roles(cluster: DemoCluster): Promise<[string, string, string]> {

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { useCluster } from "../../harness/scenario.js";
+import { asynchronous, useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { knowsOf, leaveBehind, writtenBy } from "../../support/behind.js";
 import { ask, expectOnePromotion, expectSameAnswer, names, settle, standing } from "../../support/checks.js";
@@ -13,7 +13,10 @@ import { freezeReceivers } from "../../support/freeze.js";
 import { configure } from "../../support/settings.js";
 import { takeSnapshot } from "../../support/snapshot.js";
 
-const { scenario, underLoad } = useCluster({ moreArguments: () => ["--set", "autovacuum_naptime=1"] });
+const { scenario, underLoad } = useCluster({
+  settings: asynchronous,
+  moreArguments: () => ["--set", "autovacuum_naptime=1"],
+});
 
 interface LossEvent {
   readonly kind: string;

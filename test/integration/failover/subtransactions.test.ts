@@ -7,7 +7,7 @@ import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { useCluster, watchLog } from "../../harness/scenario.js";
+import { asynchronous, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -15,7 +15,7 @@ import { freezeReceivers } from "../../support/freeze.js";
 import { checkpointWithSubtransactions } from "../../support/subtransactions.js";
 
 // One of them has the old primary write more than a failover may lose.
-const { scenario } = useCluster({ settings: { "pg_replica.maximum_lag_on_failover": "-1" } });
+const { scenario } = useCluster({ settings: { ...asynchronous, "pg_replica.maximum_lag_on_failover": "-1" } });
 
 scenario("a standby that starts while a transaction has many subtransactions follows its primary", async (cluster) => {
   const { primary } = await standing(cluster);

@@ -10,7 +10,7 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { diagnose } from "../../../src/control/diagnosis/diagnosis.js";
 import { failoverOutlook } from "../../../src/control/diagnosis/outlook.js";
-import { useCluster, watchLog } from "../../harness/scenario.js";
+import { asynchronous, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor, waitForText } from "../../harness/wait.js";
 import { fillSegment } from "../../support/archives.js";
 import { ask } from "../../support/checks.js";
@@ -21,7 +21,8 @@ import { deadlineMs, roles, waitForCopies, waitUntilTrue } from "../../support/s
 
 const { scenario } = useCluster({
   failoverTimeoutMs: 6000,
-  settings: { archive_mode: "on", archive_command: "true", max_standby_streaming_delay: "-1" },
+  // In quorum mode, no failover is ready while a standby that cannot be promoted may have the newest commits.
+  settings: { ...asynchronous, archive_mode: "on", archive_command: "true", max_standby_streaming_delay: "-1" },
 });
 
 /** Waits until the stalls that `node` knows of are exactly these, each as "node check". */

@@ -458,7 +458,7 @@ async function expectSql(cluster: DemoCluster, name: string, at: PrimaryStatus):
     leader: at.primary,
     token: at.token,
     timeline: at.timeline,
-    synchronous: "async",
+    synchronous: "quorum",
     paused: false,
     version: true,
   });
@@ -477,7 +477,7 @@ async function expectSql(cluster: DemoCluster, name: string, at: PrimaryStatus):
 
 const pageFiles = ["/ui", "/ui/page.js", "/ui/page.css", "/ui/icon.svg"];
 
-/** The nodes of an asynchronous cluster on which each path answers 200. */
+/** The nodes on which each path answers 200. */
 const okOn = {
   all: [
     "/read-only",
@@ -490,20 +490,14 @@ const okOn = {
     "/operations",
     "/config",
     "/metrics",
-    ...pageFiles,
-  ],
-  primary: [
-    "/",
-    "/primary",
-    "/master",
-    "/read-write",
-    "/leader",
     "/read-only-sync",
     "/read-only-synchronous",
     "/read-only-quorum",
+    ...pageFiles,
   ],
-  standby: ["/replica", "/async", "/asynchronous"],
-  none: ["/sync", "/synchronous", "/quorum", "/standby-leader", "/standby_leader"],
+  primary: ["/", "/primary", "/master", "/read-write", "/leader"],
+  standby: ["/replica", "/sync", "/synchronous", "/quorum"],
+  none: ["/async", "/asynchronous", "/standby-leader", "/standby_leader"],
 };
 
 async function expectHttp(cluster: DemoCluster, name: string, at: PrimaryStatus): Promise<void> {
@@ -527,7 +521,7 @@ async function expectHttp(cluster: DemoCluster, name: string, at: PrimaryStatus)
     body.members.map(({ name: member, role, port }) => ({ member, role, port })),
     names(cluster).map((member) => ({
       member,
-      role: member === at.primary ? "leader" : "replica",
+      role: member === at.primary ? "leader" : "quorum_standby",
       port: cluster.node(member).port,
     })),
   );

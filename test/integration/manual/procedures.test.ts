@@ -60,8 +60,11 @@ withMachines("the manual's procedures", () => {
 
   test("the procedures for changing parameters and for quorum mode work as written", async () => {
     await type(db3, blocks("parameters", "Changing a parameter")[0]?.replace("2GB", "64MB"));
-    await type(db3, blocks("quorum-mode", "Enabling and disabling")[0]);
     assert.equal(await db1.sql("SHOW work_mem"), "64MB");
+    const [leaveQuorumMode = ""] = blocks("quorum-mode", "Changing the mode");
+    await type(db3, leaveQuorumMode);
+    await db1.waitForRows("SELECT synchronous FROM pg_replica.status()", "async");
+    await type(db3, leaveQuorumMode.replace("async", "quorum"));
     await db1.waitForCommand("pg_replica list", /Quorum Standby/);
   });
 
@@ -116,7 +119,6 @@ withMachines("the manual's procedures", () => {
 
   test("the way out when no agent runs, and the way back, lose no commit and re-clone no node", async () => {
     const nodes = [db1, db2, db4];
-    await type(db1, blocks("quorum-mode", "Enabling and disabling")[0]);
     await db1.waitForCommand("pg_replica list", /Quorum Standby/);
     await db1.sql("CREATE TABLE orders AS SELECT 1 AS id");
     const file = `~postgres/pg_replica/${await db1.sql("SELECT pg_relation_filepath('notes')")}`;

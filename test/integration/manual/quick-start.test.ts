@@ -105,7 +105,7 @@ class Shell {
 /** The states of a, b and c in what `list` prints. */
 function states({ reported }: Answer): string[] {
   return [..."abc"].map((name) => {
-    const row = new RegExp(`^\\| ${name} +\\| [\\d.:]+ +\\| (\\w+) +\\| (\\w+)`, "m").exec(reported);
+    const row = new RegExp(`^\\| ${name} +\\| [\\d.:]+ +\\| (\\w+(?: \\w+)?) +\\| (\\w+)`, "m").exec(reported);
     return row === null ? "missing" : `${row[1]} ${row[2]}`;
   });
 }
@@ -125,7 +125,7 @@ test("the quick start's ten commands create a cluster that survives a crash of t
   }
   await shell.repeat(list, (answer) => {
     const [a, ...others] = states(answer);
-    return a === "Primary running" && others.every((state) => state === "Replica streaming");
+    return a === "Primary running" && others.every((state) => state === "Quorum Standby streaming");
   });
   const waitUntilTrue = (query: string) =>
     shell.repeat(`psql "$(pg_replica uri -D $N/b -U postgres)" -XAtc "${query}"`, ({ reported }) =>
@@ -133,15 +133,13 @@ test("the quick start's ten commands create a cluster that survives a crash of t
     );
   await waitUntilTrue("SELECT count(*) = 3 FROM pg_replica.members() WHERE raft_role IN ('leader', 'voter')");
   await shell.repeat(create, ({ code }) => code === 0);
-  // A crashed primary recovers in place if no standby has its last commit.
-  await waitUntilTrue("SELECT count(*) = 2 FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_flush_lsn()");
   const killed = await shell.run(kill);
   assert.equal(killed.code, 0, describe(killed));
   const inserted = await shell.repeat(insert, ({ code }) => code === 0);
   assert.match(inserted.reported, /INSERT 0 1/);
   const back = await shell.repeat(listAgain, (answer) => {
     const [a, ...others] = states(answer);
-    return a === "Replica streaming" && others.sort().join() === "Primary running,Replica streaming";
+    return a === "Quorum Standby streaming" && others.sort().join() === "Primary running,Quorum Standby streaming";
   });
   assert.equal(back.code, 0);
 });

@@ -14,7 +14,6 @@ import { waitForQuorumSet } from "../../support/quorum.js";
 const { underLoad } = useCluster({
   names: ["a", "b", "c", "d", "e"],
   startWith: 1,
-  settings: { "pg_replica.synchronous": "quorum" },
 });
 
 const deadlineMs = 60_000;

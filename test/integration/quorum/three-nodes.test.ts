@@ -18,7 +18,7 @@ import { configure, tag } from "../../support/settings.js";
 import { takeSnapshot } from "../../support/snapshot.js";
 import { checkpointWithSubtransactions } from "../../support/subtransactions.js";
 
-const { scenario, underLoad } = useCluster({ settings: { "pg_replica.synchronous": "quorum" } });
+const { scenario, underLoad } = useCluster();
 
 const deadlineMs = 60_000;
 
@@ -104,8 +104,8 @@ underLoad(
     const log = await watchLog(cluster, before.primary);
     await configure(cluster, [before.primary], { "pg_replica.synchronous": "async" });
     await waitFor(
-      "the primary to say that others ask for quorum mode",
-      async () => /as long as another member's setting says "quorum"/.test(await log()) || "nothing yet",
+      "the primary to say that its setting does not apply",
+      async () => /is "async" on this node, but the cluster's mode is "quorum"/.test(await log()) || "nothing yet",
       deadlineMs,
     );
     await waitForQuorumSet(cluster, 1, 2);

@@ -7,13 +7,13 @@ import { existsSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { runTool } from "../../harness/installation.js";
-import { useCluster, watchLog } from "../../harness/scenario.js";
+import { asynchronous, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
 import { freezeReceivers } from "../../support/freeze.js";
 import { deadlineMs, roles, succeed } from "../../support/slots.js";
 
-const { scenario } = useCluster({ failoverTimeoutMs: 4000 });
+const { scenario } = useCluster({ failoverTimeoutMs: 4000, settings: asynchronous });
 
 /** pg_waldump exits with an error at the end of the WAL. */
 const commitsIn = ({ bindir }: DemoCluster, path: string, timeline: number, lsn: string) =>

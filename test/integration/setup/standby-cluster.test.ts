@@ -78,7 +78,7 @@ withMachines("a standby cluster made by setup", () => {
     await y.run(`sed -i '1i host replication all ${e.address}/32 reject' ${hba}`);
     await x.waitForCommand(doctor, /would lack: .*a way back[\s\S]*node y .*\n.*rejects the upstream's nodes/);
     await y.run(`sed -i 1d ${hba}`);
-    await x.waitForCommand(doctor, /would lack: quorum mode, managed backups\./);
+    await x.waitForCommand(doctor, /would lack: managed backups\./);
   });
 
   test("proxy setup on the standby cluster says to promote it first", async () => {

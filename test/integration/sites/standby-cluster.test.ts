@@ -41,7 +41,7 @@ scenario(
     await ask(east, "a", "INSERT INTO t VALUES ('2')");
     await waitForValue(west, rows, "1 2");
     await expectRoles(west);
-    await waitForDoctor(west, "x", /A promotion would work now.* s on x.*would lack: quorum mode.*ssl is off/s);
+    await waitForDoctor(west, "x", /A promotion would work now.* s on x.*would lack: managed backups.*ssl is off/s);
     // The first version of the configuration replaces the files that were copied from the upstream.
     await configure(west, "set", "work_mem=5MB");
     await waitForValue(west, "SHOW work_mem", "5MB");

@@ -8,7 +8,7 @@ import { after, before } from "node:test";
 import { promisify } from "node:util";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { bindir } from "../../harness/installation.js";
-import { useCluster } from "../../harness/scenario.js";
+import { asynchronous, useCluster } from "../../harness/scenario.js";
 import { findPlace, Server } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
@@ -17,7 +17,7 @@ import { deadlineMs, roles, waitForCopies, waitUntilTrue } from "../../support/s
 
 // A consumer gets ahead only of standbys that lag for longer than a failover allows by default.
 const settings = { wal_level: "logical", "pg_replica.maximum_lag_time_on_failover": "10min" };
-const { scenario } = useCluster({ failoverTimeoutMs: 5000, settings });
+const { scenario } = useCluster({ failoverTimeoutMs: 5000, settings: { ...asynchronous, ...settings } });
 
 let outside: Server;
 before(async () => {

@@ -10,7 +10,7 @@ import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { major } from "../../harness/installation.js";
-import { useCluster } from "../../harness/scenario.js";
+import { asynchronous, useCluster } from "../../harness/scenario.js";
 import { needsPostgres } from "../../harness/versions.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, standing } from "../../support/checks.js";
@@ -31,6 +31,7 @@ const needsFailoverSlots = needsPostgres(17);
 const { scenario } = useCluster({
   failoverTimeoutMs: 5000,
   settings: {
+    ...asynchronous,
     wal_level: "logical",
     archive_mode: "on",
     // Like the example in PostgreSQL's manual, this rejects a file that the archive already has.

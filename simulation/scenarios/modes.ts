@@ -1,0 +1,49 @@
+/** The default durability mode, and what does not change a chosen one. */
+import type { Scenario, Script } from "./script.js";
+
+const knobs = { quorum: false };
+const byDefault = { synchronous: "quorum", isModeSet: false } as const;
+/** The library of 0.9.0 has another default, and does not say whether the setting is more than that. */
+const oldDefault = { synchronous: "async", isModeSet: undefined } as const;
+
+const neverChosen: Scenario = {
+  name: "mode-never-chosen",
+  text: "A cluster that never chose a mode enters quorum mode when its last server has restarted with the new default.",
+  knobs,
+  async run(script) {
+    for (const host of script.hosts) Object.assign(host.config, oldDefault);
+    const [primary, standby, last] = await script.trio();
+    for (const host of [standby, primary]) await restartWithDefault(script, host.id);
+    script.crashMachine(last.id, Number.POSITIVE_INFINITY);
+    await script.sleep(30_000);
+    script.expect(script.state.durability.mode === "async", "no change while a node that may have chosen is down");
+    last.config = { ...last.config, ...byDefault };
+    script.switchOn(last.id);
+    await script.settledSet(3);
+    await script.acknowledged();
+  },
+};
+
+const chosen: Scenario = {
+  name: "mode-chosen",
+  text: "A cluster that chose asynchronous mode keeps it when no node has that setting any more.",
+  knobs,
+  async run(script) {
+    await script.until("the choice to be recorded", () => script.state.durability.isChosen);
+    for (const { id } of script.hosts) await restartWithDefault(script, id);
+    await script.sleep(30_000);
+    script.expect(script.state.durability.mode === "async", "asynchronous mode");
+  },
+};
+
+export const modes: readonly Scenario[] = [neverChosen, chosen];
+
+async function restartWithDefault(script: Script, id: number): Promise<void> {
+  await script.steady();
+  script.crashMachine(id, Number.POSITIVE_INFINITY);
+  for (const host of script.hosts) if (host.id === id) host.config = { ...host.config, ...byDefault };
+  await script.sleep(1000);
+  script.switchOn(id);
+  await script.sleep(15_000);
+  await script.steady();
+}
