@@ -53,9 +53,9 @@ export class WaitChecks {
   whyNotRecovered(): string | null {
     const { truth, world } = this.#cluster;
     if (truth.poolerKeys === undefined) return null;
-    const { paused, primary } = this.#pooler.routes.goal(world.nowMs);
+    const { paused, primary, refusal } = this.#pooler.routes.goal(world.nowMs);
+    if (truth.standby !== undefined) return refusal?.includes("standby cluster") ? null : "the pooler does not say why";
     if (paused) return "the pooler is paused";
-    if (truth.standby !== undefined) return null;
     return primary?.host === `n${currentHolder(truth)}` ? null : "the pooler does not point at the primary";
   }
 }

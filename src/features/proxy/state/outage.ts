@@ -16,7 +16,7 @@ import type { Millis } from "../../../raft/types.js";
  * What an agent expects, from the best case to the worst. A proxy believes the best that it hears, because a node that is cut off
  * knows nothing of the others' progress.
  */
-export const outlooks = ["progress", "serving", "paused", "stalled", "no-majority"] as const;
+export const outlooks = ["progress", "serving", "standby", "paused", "stalled", "no-majority"] as const;
 export type Outlook = (typeof outlooks)[number];
 
 /** How long clients wait for a primary in any case. This outlasts an outage of 10 s and the reconnections after it. */
@@ -41,6 +41,7 @@ function recentMs({ leaseMs }: ControlState): Millis {
 
 export function outlookOf(input: OutlookInput): Outlook {
   const { state, gossip, now } = input;
+  if (state.standby !== undefined) return "standby";
   const holder = gossip.get(currentHolder(state) ?? 0);
   const silentMs = now - (holder?.receivedAtMs ?? Number.NEGATIVE_INFINITY);
   // A restart in place may take the majority with it.
@@ -78,6 +79,7 @@ function isElectionAdvancing(input: OutlookInput): boolean {
 /** The clients have not logged in, so these name no node and no address. */
 const reasons = {
   serving: "this proxy cannot reach the primary",
+  standby: "the cluster has no primary, because it is a standby cluster",
   paused: "the cluster has no primary, and automatic failover is paused",
   stalled: "the cluster has no primary, and no node is ready to take over",
   "no-majority": "the cluster has no primary, because a majority of its nodes cannot be reached",

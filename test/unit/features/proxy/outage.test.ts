@@ -33,6 +33,7 @@ test("a silent primary counts as progress only until its failover is due, and on
   assert.equal(outlook(state, [1, 25_000, open], ...standbys), "progress");
   assert.equal(outlook(state, [1, 35_000, open], ...standbys), "stalled");
   assert.equal(outlook({ ...state, paused: true }, [1, 25_000, open], ...standbys), "paused");
+  assert.equal(outlook({ ...state, standby: {} as never }, [1, 0], ...standbys), "standby");
   assert.equal(outlook(state, [1, 25_000, open], [2, 0]), "no-majority");
   assert.equal(outlook(state, [1, 0, { ...open, lease: null }], [2, 5000], [3, 5000]), "no-majority");
   assert.equal(outlook(state, [1, 0, { ...open, lease: null }], ...standbys), "stalled");
