@@ -200,7 +200,8 @@ export const otherMessages: Readonly<Record<string, readonly string[]>> = {
     "# The rules have not arrived",
     "# Written by pg_replica for pg_lsclusters",
     "CN=pg_replica CA",
-    "commits wait",
+    "commits that the upstream made after",
+    "drain timed out",
     "exited with status 126",
     "exited with status 127",
     "exited with status 255",
@@ -212,6 +213,7 @@ export const otherMessages: Readonly<Record<string, readonly string[]>> = {
     "rewound from",
     "shut down",
     'The restart of node "',
+    "The switchover was canceled by an operator.",
     "without progress",
   ],
   "Linux, the C library, and an operator's commands": [
@@ -256,7 +258,7 @@ export const otherMessages: Readonly<Record<string, readonly string[]>> = {
     "unable to verify certificate",
     "valid base64",
   ],
-  "HAProxy and PgBouncer": ["# old workers", "not paused"],
+  "HAProxy and PgBouncer": ["# old workers", "Can't find backend", "not paused", "server login has been failing"],
   "npm packages": [
     "Query read timeout",
     "too many arguments",

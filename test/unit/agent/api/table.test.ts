@@ -240,8 +240,8 @@ test("an invalid argument is refused with the command's own code and message", a
     ["configGet", { version: -1 }, "bad-request", 'invalid argument "version"'],
     ["configChange", { pacth: {} }, "bad-request", 'invalid argument "pacth"'],
     ["createToken", { uses: 0, ttl: 1 }, "bad-request", 'invalid argument "uses"'],
-    ["admitPooler", { digest }, "bad-pooler", "a pooler needs a key digest and a list of roles"],
-    ["admitPooler", { digest, users: [] }, "bad-pooler", "a pooler needs a SCRAM secret for its lookup role"],
+    ["admitPooler", { digest }, "bad-pooler", "a proxy needs a key digest and a list of roles"],
+    ["admitPooler", { digest, users: [] }, "bad-pooler", "a proxy needs a SCRAM secret for its lookup role"],
     ["failover", { target: 5 }, "unknown-node", 'there is no node "5"'],
     ["reload", {}, "no-node", "no node was named"],
   ] as const) {
