@@ -649,7 +649,15 @@ check_commit(const char *what)
 	}
 	transaction.must_be_acknowledged = true;
 	transaction.is_housekeeping = pg_replica_is_housekeeping();
-	FAULT_POINT("after_check");
+}
+
+/* The last check before the commit record. check_before_remote_commit() may have made an earlier one. */
+static void
+check_before_record(const char *what)
+{
+	check_commit(what);
+	if (transaction.must_be_acknowledged)
+		FAULT_POINT("after_check");
 }
 
 /*
@@ -702,13 +710,13 @@ pg_replica_fence_event(XactEvent event)
 	switch (event)
 	{
 		case XACT_EVENT_PRE_COMMIT:
-			check_commit("COMMIT");
+			check_before_record("COMMIT");
 			if (transaction.had_id)
 				pg_replica_before_commit(transaction.is_housekeeping);
 			return;
 
 		case XACT_EVENT_PRE_PREPARE:
-			check_commit("PREPARE TRANSACTION");
+			check_before_record("PREPARE TRANSACTION");
 			return;
 
 		case XACT_EVENT_PARALLEL_PRE_COMMIT:
@@ -716,7 +724,7 @@ pg_replica_fence_event(XactEvent event)
 			 * Check in the parallel worker, because the leader does not know what a function wrote here without an XID.
 			 */
 			if (transaction.has_effect)
-				check_commit("a parallel query");
+				check_before_record("a parallel query");
 			return;
 
 		case XACT_EVENT_COMMIT:
