@@ -65,10 +65,16 @@ export async function failOverTo(script: Script, candidate: AgentHost): Promise<
   const { world } = script;
   const target = candidate.config.nodeId;
   const view = () => script.cluster.processes[candidate.id]?.agent.components?.report.view();
-  const advises = () => view()?.waitingFor?.includes(`failover --candidate ${target} --allow-data-loss`) === true;
+  let refusalHint = "";
+  const advises = () =>
+    `${view()?.waitingFor} ${refusalHint}`.includes(`failover --candidate ${target} --allow-data-loss`);
   const isOpen = () => candidate.mayWrite() && script.state.phase.kind === "steady";
   const outcomeOf = async (allowDataLoss: boolean, isOver: () => boolean) => {
-    script.agent(candidate.id).command("failover", { target, planned: false, allow_data_loss: allowDataLoss });
+    script
+      .agent(candidate.id)
+      .command("failover", { target, planned: false, allow_data_loss: allowDataLoss }, ({ hint }) => {
+        refusalHint = hint ?? "";
+      });
     const untilMs = world.nowMs + limitMs;
     await script.until("the command's outcome", () => isOver() || world.nowMs > untilMs);
     const { phase } = script.state;

@@ -163,11 +163,11 @@ export class AgentProcess extends Process {
     this.later(0, command.type, () => void this.agent.components?.submit(command));
   }
 
-  command(name: string, args: Args): void {
+  command(name: string, args: Args, onRefusal?: (error: CommandError) => void): void {
     this.later(0, `${name} ${JSON.stringify(args)}`, () =>
       this.agent
         .command({ kind: "socket" }, name, args)
-        .catch((error: unknown) => error instanceof CommandError || this.world.fail(error)),
+        .catch((error: unknown) => (error instanceof CommandError ? onRefusal?.(error) : this.world.fail(error))),
     );
   }
 
