@@ -8,7 +8,7 @@ import { findAgent } from "../../../src/cli/client/agent-client.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
 import { own } from "../../harness/installation.js";
-import { useCluster } from "../../harness/scenario.js";
+import { asynchronous, useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -19,6 +19,7 @@ const rates: Readonly<Record<string, string>> = { a: "1MB", b: "1500kB", c: "2MB
 
 const { underLoad } = useCluster({
   failoverTimeoutMs: 3000,
+  settings: asynchronous,
   moreArguments: (name) => ["--set", `pg_replica.rebuild_max_rate=${rates[name] ?? ""}`],
 });
 const deadlineMs = 60_000;
