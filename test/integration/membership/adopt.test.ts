@@ -186,7 +186,7 @@ test("a running database and its standby are adopted in place, and only after co
     "a",
     `SELECT current_setting('wal_level') AS level, current_setting('synchronous_standby_names') AS "waitsFor"`,
   );
-  assert.deepEqual(settings, { level: "logical", waitsFor: "" }, "only unsuitable settings change");
+  assert.deepEqual(settings, { level: "logical", waitsFor: "ANY 1 (pg_replica_2)" }, "only unsuitable settings change");
   const streaming = await ask<{ role: string }>(cluster, "a", "SELECT usename::text AS role FROM pg_stat_replication");
   assert.deepEqual(streaming, [{ role }]);
 
