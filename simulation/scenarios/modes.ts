@@ -44,6 +44,6 @@ async function restartWithDefault(script: Script, id: number): Promise<void> {
   for (const host of script.hosts) if (host.id === id) host.config = { ...host.config, ...byDefault };
   await script.sleep(1000);
   script.switchOn(id);
-  await script.sleep(15_000);
+  await script.until("the node to run again", () => script.hosts.every(({ alive }) => alive));
   await script.steady();
 }
