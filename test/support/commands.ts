@@ -1,4 +1,5 @@
 // The programs that operators run, against a cluster.
+import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
@@ -14,9 +15,11 @@ export async function pgReplica(cluster: DemoCluster, node: string, ...args: str
   return command(cluster, ...args, "--socket", cluster.node(node).socketPath);
 }
 
-/** Like `pgReplica`, but throws if the command fails. */
-export function succeed(cluster: DemoCluster, node: string, ...args: string[]): Promise<void> {
-  return cluster.run([...args, "--socket", cluster.node(node).socketPath]);
+/** Like `pgReplica`, but throws if the command fails. Returns all its output. */
+export async function succeed(cluster: DemoCluster, node: string, ...args: string[]): Promise<string> {
+  const { code, out, err } = await pgReplica(cluster, node, ...args);
+  assert.equal(code, 0, `${out}\n${err}`);
+  return `${out}\n${err}`;
 }
 
 /** pg_replica with exactly these arguments. */

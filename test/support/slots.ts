@@ -1,11 +1,10 @@
 // Helpers for tests of users' replication slots.
 
-import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { waitFor } from "../harness/wait.js";
 import { ask, names, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
+import { succeed } from "./commands.js";
 
 export const deadlineMs = 90_000;
 
@@ -29,12 +28,6 @@ export async function roles(cluster: DemoCluster): Promise<{ primary: string; ne
   const { primary } = await standing(cluster);
   const [next = "", other = ""] = names(cluster).filter((name) => name !== primary);
   return { primary, next, other };
-}
-
-export async function succeed(cluster: DemoCluster, node: string, ...args: string[]): Promise<string> {
-  const { code, out, err } = await pgReplica(cluster, node, ...args);
-  assert.equal(code, 0, `${out}\n${err}`);
-  return `${out}\n${err}`;
 }
 
 export async function switchOver(cluster: DemoCluster, to: string): Promise<void> {

@@ -11,7 +11,7 @@ import { useCluster, watchLog } from "../../harness/scenario.js";
 import { findPlace, Server } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names } from "../../support/checks.js";
-import { pgReplica, psql } from "../../support/commands.js";
+import { pgReplica, psql, succeed } from "../../support/commands.js";
 import { configure } from "../../support/settings.js";
 import {
   consume,
@@ -19,7 +19,6 @@ import {
   insert,
   numbers,
   roles,
-  succeed,
   switchOver,
   waitForCopies,
   waitUntilTrue,

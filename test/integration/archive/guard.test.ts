@@ -23,9 +23,9 @@ import {
   waitForFiles,
 } from "../../support/archives.js";
 import { ask, standing } from "../../support/checks.js";
-import { pgReplica } from "../../support/commands.js";
+import { pgReplica, succeed } from "../../support/commands.js";
 import { configureAll } from "../../support/settings.js";
-import { deadlineMs, roles, succeed, switchOver, waitUntilTrue } from "../../support/slots.js";
+import { deadlineMs, roles, switchOver, waitUntilTrue } from "../../support/slots.js";
 
 const needsModules = needsPostgres(15);
 const command = copyTo("../archive");

@@ -8,8 +8,8 @@ import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { copyTo, fillSegment, sharedArchive, waitForFiles } from "../../support/archives.js";
 import { ask, names, standbysBehind } from "../../support/checks.js";
-import { pgReplica } from "../../support/commands.js";
-import { deadlineMs, roles, succeed, switchOver, waitUntilTrue } from "../../support/slots.js";
+import { pgReplica, succeed } from "../../support/commands.js";
+import { deadlineMs, roles, switchOver, waitUntilTrue } from "../../support/slots.js";
 
 const { scenario } = useCluster({
   failoverTimeoutMs: 6000,

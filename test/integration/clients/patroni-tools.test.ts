@@ -1,4 +1,5 @@
 // Debian's check_patroni and vip-manager against a cluster. vip-manager changes addresses, so all of this runs in the lab.
+
 import assert from "node:assert/strict";
 import { after } from "node:test";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
@@ -9,10 +10,11 @@ import { waitFor } from "../../harness/wait.js";
 import { isolation } from "../../lab/cuts.js";
 import { inLab } from "../../lab/in-lab.js";
 import { ask, names, standing } from "../../support/checks.js";
+import { succeed } from "../../support/commands.js";
 import { configureHttpToken } from "../../support/http-token.js";
 import { checkPatroni, VipManager } from "../../support/patroni-tools.js";
 import { waitForQuorumSet } from "../../support/quorum.js";
-import { roles, succeed } from "../../support/slots.js";
+import { roles } from "../../support/slots.js";
 
 const virtualAddress = "10.77.0.100";
 

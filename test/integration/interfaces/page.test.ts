@@ -11,11 +11,10 @@ import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { copyTo, fillSegment } from "../../support/archives.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
-import { pgReplica } from "../../support/commands.js";
+import { pgReplica, succeed } from "../../support/commands.js";
 import { freezeReceivers } from "../../support/freeze.js";
 import { configureHttpToken } from "../../support/http-token.js";
 import { trapPromotion } from "../../support/promotion-trap.js";
-import { succeed } from "../../support/slots.js";
 import { expectAccessible, launchBrowser } from "./browser.js";
 
 /** Where to save the screenshots, or null to discard them. */

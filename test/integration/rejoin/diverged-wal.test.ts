@@ -10,8 +10,9 @@ import { runTool } from "../../harness/installation.js";
 import { asynchronous, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
+import { succeed } from "../../support/commands.js";
 import { freezeReceivers } from "../../support/freeze.js";
-import { deadlineMs, roles, succeed } from "../../support/slots.js";
+import { deadlineMs, roles } from "../../support/slots.js";
 
 const { scenario } = useCluster({ failoverTimeoutMs: 4000, settings: asynchronous });
 

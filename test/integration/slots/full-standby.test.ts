@@ -8,8 +8,8 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor, waitForText } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
-import { pgReplica } from "../../support/commands.js";
-import { consume, deadlineMs, insert, roles, succeed, waitUntilTrue } from "../../support/slots.js";
+import { pgReplica, succeed } from "../../support/commands.js";
+import { consume, deadlineMs, insert, roles, waitUntilTrue } from "../../support/slots.js";
 import { mountOver, type SmallDisk } from "../prepare/small-disk.js";
 
 let disk: SmallDisk | undefined;

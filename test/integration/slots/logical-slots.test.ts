@@ -14,6 +14,7 @@ import { asynchronous, useCluster } from "../../harness/scenario.js";
 import { needsPostgres } from "../../harness/versions.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, standing } from "../../support/checks.js";
+import { succeed } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
 import {
   consume,
@@ -21,7 +22,6 @@ import {
   insert,
   numbers,
   roles,
-  succeed,
   switchOver,
   waitForCopies,
   waitUntilTrue,

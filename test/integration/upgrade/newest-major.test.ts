@@ -1,10 +1,12 @@
 // An upgrade from the previous major version to the newest.
 // @postgres 19
+
 import assert from "node:assert/strict";
 import { dataMajor } from "../../../src/postgres/formats/versions.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { bindir, major } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
+import { succeed } from "../../support/commands.js";
 import {
   bindirOf,
   createTables,
@@ -12,7 +14,7 @@ import {
   underPgbench,
   waitUntilSettled,
 } from "../../support/major-upgrade.js";
-import { roles, succeed, switchOver } from "../../support/slots.js";
+import { roles, switchOver } from "../../support/slots.js";
 
 const { scenario } = useCluster({
   bindir: bindirOf(major - 1),
