@@ -64,7 +64,7 @@ const isAdapter = (path) => asCore(path).startsWith("agent/adapters/");
 /** The only values that the rest of the agent may import from layers that do I/O. */
 const pureImports = new Set([
   ...["Queue", "ServerError", "isFullDisk", "checkMeta", "parseFindings"],
-  ...["parseConninfo", "secretsIn", "withoutSecrets", "withParameters", "receiverConninfo"],
+  ...["parseConninfo", "secretsIn", "withoutSecrets", "withParameters", "receiverConninfo", "requiresTls"],
   ...["ConninfoError", "describeConninfo", "isCertifiableHost", "isCertifiableName"],
   ...["LoginError", "expandHosts", "serverName", "upstreamFile", "upstreamDsn", "upstreamProblem"],
   ...["describeFiles", "isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],

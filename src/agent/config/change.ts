@@ -1,6 +1,6 @@
 /** Changes the cluster configuration: validates on every affected node, commits, and waits for the nodes to reload. */
 
-import { withAdmission } from "../../control/config/allow.js";
+import { admissionWarnings, withAdmission } from "../../control/config/allow.js";
 import { rolledBack } from "../../control/config/credentials.js";
 import { type Difference, diffDocuments, summarize } from "../../control/config/diff.js";
 import { ConfigError, type Path, parseDocument, patchDocument } from "../../control/config/input.js";
@@ -12,6 +12,7 @@ import { stateFeatures } from "../../control/features.js";
 import { type ClusterConfig, type ConfigDocument, nodeConfig } from "../../control/state/config.js";
 import type { Member } from "../../control/state/member.js";
 import { isUnable, type Unable, unable, unableBecause } from "../../control/values/unable.js";
+import { requiresTls } from "../../postgres/client/conninfo.js";
 import type { Objection, Validation } from "../../postgres/cluster-config/types.js";
 import { CommandError } from "../errors.js";
 import { agentFeatures } from "../features.js";
@@ -72,6 +73,7 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
       warnings.push(`${path} is not rolled back, because that could restore a revoked credential`);
     }
     warnings.push(...modeWarnings(state().durability.mode, config?.document ?? {}, document));
+    if (request.allow !== undefined) warnings.push(...admissionWarnings(document, request.allow, hasTls(context)));
     warnings.push(...generated.flatMap((section) => section.warnings?.(differences) ?? []));
     const result = { changed: differences.length > 0, version: base, differences, warnings, nodes: [] };
     if (request.dry_run) return result;
@@ -116,7 +118,7 @@ async function withInherited(
   config: ClusterConfig | undefined,
   request: ChangeRequest,
 ): Promise<ConfigDocument> {
-  const document = requestedDocument(config, request);
+  const document = requestedDocument(config, request, hasTls(context));
   if (managesFiles(config) || !context.isAuthenticated || !(document.postgresql ?? document.nodes)) return document;
   // Every node is a copy of the first, so any answer will do.
   const replies = dataNodes(context).map((member) => ask(context, member, "configInherited", {}).then(parseInherited));
@@ -125,19 +127,22 @@ async function withInherited(
   // Parsing drops an empty list, so the request is applied as it was written.
   if (request.document !== undefined) return patchDocument({ postgresql }, request.document);
   const base = { ...config?.document, postgresql };
-  return request.allow === undefined ? patchDocument(base, request.patch) : withAdmission(base, request.allow);
+  return request.allow === undefined
+    ? patchDocument(base, request.patch)
+    : withAdmission(base, request.allow, hasTls(context));
 }
 
 function requestedDocument(
   config: ClusterConfig | undefined,
   { document, patch, allow, rollback }: ChangeRequest,
+  hasTls: boolean,
 ): ConfigDocument {
   if ([document, patch, allow, rollback].filter((field) => field !== undefined).length !== 1) {
     throw new CommandError("bad-request", "expected exactly one of document, patch, allow and rollback", "", "22023");
   }
   if (document !== undefined) return parseDocument(document);
   if (patch !== undefined) return patchDocument(config?.document ?? {}, patch);
-  if (allow !== undefined) return withAdmission(config?.document ?? {}, allow);
+  if (allow !== undefined) return withAdmission(config?.document ?? {}, allow, hasTls);
   return documentAt(config, rollback ?? (config?.version ?? 1) - 1);
 }
 
@@ -153,6 +158,11 @@ export function documentAt(config: ClusterConfig | undefined, version: number): 
 function dataNodes({ state }: ChangeContext): Member[] {
   const members = state().members.filter(({ kind }) => kind === "data");
   return [...new Map(members.map((member) => [member.name, member])).values()];
+}
+
+/** If the nodes insist on TLS among themselves, every server offers it. */
+function hasTls(context: ChangeContext): boolean {
+  return dataNodes(context).every(({ dsn }) => requiresTls(dsn));
 }
 
 async function ask(

@@ -65,10 +65,11 @@ function addClusterConfigCommands(config: Command, terminal: Terminal): void {
     .option("-U, --user <names>", "roles to admit, separated by commas", "all")
     .option("-d, --database <names>", "databases to admit them to", "all")
     .option("--method <method>", "authentication method", "scram-sha-256")
-    .option("--ssl", "admit only TLS connections")
+    .option("--ssl", "admit only TLS connections (default, except for loopback or if the nodes have no TLS)")
+    .option("--no-ssl", "also admit unencrypted connections")
     .action((network: string, flags: ConfigChangeFlags & Omit<Admission, "network">) => {
       const { user, database, method, ssl } = flags;
-      return change({ allow: { network, user, database, method, ...(ssl && { ssl }) } }, flags);
+      return change({ allow: { network, user, database, method, ...(ssl !== undefined && { ssl }) } }, flags);
     });
   changing("edit", "edit the cluster configuration in $EDITOR").action(async (flags: ConfigChangeFlags) =>
     (await import("../config/edit.js")).runEdit(flags, terminal),

@@ -1,6 +1,6 @@
 /** `config allow`: adds the pg_hba.conf rule that admits an application's network. */
 
-import { networkBits } from "../hba/network.js";
+import { isLoopback, networkBits } from "../hba/network.js";
 import { normalizeRule, splitRule } from "../hba/syntax.js";
 import type { ConfigDocument } from "../state/config.js";
 import { ConfigError, patchDocument } from "./input.js";
@@ -10,21 +10,48 @@ export interface Admission {
   readonly user?: string | undefined;
   readonly database?: string | undefined;
   readonly method?: string | undefined;
-  /** Admit only TLS connections. */
+  /** Whether to admit only TLS connections. By default, remote clients need TLS if the cluster has it. */
   readonly ssl?: boolean | undefined;
 }
 
-/** The rule goes last, but before one that rejects all remaining clients. @throws ConfigError */
-export function withAdmission(document: ConfigDocument, admission: Admission): ConfigDocument {
-  const { network, user = "all", database = "all", method = "scram-sha-256", ssl = method === "cert" } = admission;
-  if (!/^[a-z0-9-]+$/.test(method)) throw new ConfigError(["method"], "invalid authentication method");
-  const fields = [ssl ? "hostssl" : "host", names(database, "database"), names(user, "user"), cidr(network), method];
-  const rule = fields.join(" ");
+/**
+ * The rule goes last, but before one that rejects all remaining clients. A rule that differs only in whether it requires TLS is
+ * replaced if `ssl` is given. Otherwise it stays, because its clients may depend on it.
+ * @throws ConfigError
+ */
+export function withAdmission(document: ConfigDocument, admission: Admission, hasTls: boolean): ConfigDocument {
+  const { network, method } = admission;
+  // A rule that rejects must also match the clients without TLS.
+  const ssl = admission.ssl ?? (method === "cert" || (hasTls && method !== "reject" && !isLoopback(network)));
+  const scope = ruleWithoutType(admission);
+  const rule = `${ssl ? "hostssl" : "host"} ${scope}`;
   const rules = document.postgresql?.pg_hba ?? [];
   const end = rules.findIndex((line) => line.includes("reject") && rejectsEveryone(line));
   const position = end < 0 ? rules.length : end;
-  if (rules.slice(0, position).some((line) => normalizeRule(line) === rule)) return document;
-  return patchDocument(document, { postgresql: { pg_hba: rules.toSpliced(position, 0, rule) } });
+  const isSame = (line: string, index: number) =>
+    index < position && [`host ${scope}`, `hostssl ${scope}`].includes(normalizeRule(line));
+  const same = rules.filter(isSame);
+  if (same.length > 0 && (admission.ssl === undefined || same.every((line) => normalizeRule(line) === rule)))
+    return document;
+  const first = same.length > 0 ? rules.findIndex(isSame) : position;
+  const pg_hba = rules.filter((line, index) => !isSame(line, index)).toSpliced(first, 0, rule);
+  return patchDocument(document, { postgresql: { pg_hba } });
+}
+
+/** Warns if `document` admits the remote clients of `admission` without TLS, although the user has not asked for that. */
+export function admissionWarnings(document: ConfigDocument, admission: Admission, hasTls: boolean): string[] {
+  const { network, method, ssl } = admission;
+  if (ssl !== undefined || method === "reject" || isLoopback(network)) return [];
+  const plain = `host ${ruleWithoutType(admission)}`;
+  if (!document.postgresql?.pg_hba?.some((line) => normalizeRule(line) === plain)) return [];
+  const repeat = "repeat this command with --ssl";
+  const advice = hasTls ? repeat : `run "pg_replica secure" and ${repeat}`;
+  return [`clients in ${network} can connect without TLS; to require it, ${advice}`];
+}
+
+function ruleWithoutType({ network, user = "all", database = "all", method = "scram-sha-256" }: Admission): string {
+  if (!/^[a-z0-9-]+$/.test(method)) throw new ConfigError(["method"], "invalid authentication method");
+  return [names(database, "database"), names(user, "user"), cidr(network), method].join(" ");
 }
 
 function rejectsEveryone(line: string): boolean {

@@ -417,3 +417,8 @@ function splitPasswordLine(line: string): string[] | null {
 function unescapeField(field: string | undefined): string {
   return (field ?? "").replace(/\\(.)/g, "$1");
 }
+
+/** True if a connection with this string fails unless it is encrypted with TLS. */
+export function requiresTls(dsn: string): boolean {
+  return /^(require|verify-)/.test(parseConninfo(dsn).get("sslmode") ?? "");
+}

@@ -230,7 +230,7 @@ test("a password method asks no more than another if it accepts the same roles' 
 });
 
 test("config allow admits the members of a group whose name needs quotes", async () => {
-  const { postgresql } = withAdmission({}, { network: "127.0.0.1", user: "+night.shift", method: "trust" });
+  const { postgresql } = withAdmission({}, { network: "127.0.0.1", user: "+night.shift", method: "trust" }, false);
   const rules = await load(`${postgresql?.pg_hba?.[0]}\n`);
   const client = await clientOf(rules, {
     address: "127.0.0.1",

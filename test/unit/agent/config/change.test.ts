@@ -116,7 +116,7 @@ test("a document replaces the configuration, and a patch or an admission adds to
     [{ document: setWorkMem.patch }, setWorkMem.patch],
     [setWorkMem, { name: "orders", ...setWorkMem.patch }],
     [
-      { allow: { network: "10.0.1.0/24" } },
+      { allow: { network: "10.0.1.0/24", ssl: false } },
       { name: "orders", postgresql: { pg_hba: ["host all all 10.0.1.0/24 scram-sha-256"] } },
     ],
   ];
@@ -400,7 +400,7 @@ test("a rule that the members can no longer keep does not block other changes", 
 const appRule = "host orders app 10.0.1.0/24 scram-sha-256";
 const lookupRule = "host orders lookup_a 10.0.1.0/24 scram-sha-256 # generated for a pooler";
 const otherRule = "host all admin 10.0.2.0/24 scram-sha-256";
-const allowOther = { allow: { network: "10.0.2.0/24", user: "admin" } };
+const allowOther = { allow: { network: "10.0.2.0/24", user: "admin", ssl: false } };
 
 function sessionWithPooler(): Session {
   const session = new Session({ postgresql: { pg_hba: [appRule, lookupRule] } });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { BlockList, isIP, SocketAddress } from "node:net";
 import { test } from "node:test";
 import { Random } from "../../../../simulation/engine/random.js";
-import { withAdmission } from "../../../../src/control/config/allow.js";
+import { type Admission, admissionWarnings, withAdmission } from "../../../../src/control/config/allow.js";
 import { diffDocuments } from "../../../../src/control/config/diff.js";
 import { type ConfigProfile, findDrift } from "../../../../src/control/config/drift.js";
 import { parseDocument, patchDocument } from "../../../../src/control/config/input.js";
@@ -92,13 +92,45 @@ test("secrets appear neither in a diff nor in the public document", () => {
 
 test("allow quotes names, is idempotent and stays before a final reject", () => {
   const admission = { network: "2001:db8::1", user: "a b, @c" };
-  const document = withAdmission({ postgresql: { pg_hba: ["host all all all reject"] } }, admission);
-  assert.deepEqual(nodeConfig(withAdmission(document, admission), "a").pg_hba, [
+  const document = withAdmission({ postgresql: { pg_hba: ["host all all all reject"] } }, admission, false);
+  assert.deepEqual(nodeConfig(withAdmission(document, admission, false), "a").pg_hba, [
     'host all "a b","@c" 2001:db8::1/128 scram-sha-256',
     "host all all all reject",
   ]);
   for (const network of ["10.0.0/24", "10.0.0.0/33", "all trust #", "1::2::3"])
-    assert.throws(() => withAdmission({}, { network }), /invalid IP/);
+    assert.throws(() => withAdmission({}, { network }, false), /invalid IP/);
+});
+
+test("allow requires TLS of remote clients if the cluster has it, unless the user declines", () => {
+  const cases: Array<[Admission, boolean, string]> = [
+    [{ network: "10.0.1.0/24" }, true, "hostssl"],
+    [{ network: "all" }, true, "hostssl"],
+    [{ network: "0.0.0.0/0" }, true, "hostssl"],
+    // A proxy on a node's host passes on remote clients.
+    [{ network: "samehost" }, true, "hostssl"],
+    [{ network: "127.0.0.1" }, true, "host"],
+    [{ network: "::1", ssl: true }, true, "hostssl"],
+    [{ network: "10.0.1.0/24", ssl: false }, true, "host"],
+    [{ network: "10.0.1.0/24", method: "reject" }, true, "host"],
+    [{ network: "10.0.1.0/24" }, false, "host"],
+  ];
+  for (const [admission, hasTls, type] of cases) {
+    const document = withAdmission({}, admission, hasTls);
+    assert.equal(document.postgresql?.pg_hba?.[0]?.split(" ")[0], type, JSON.stringify(admission));
+    assert.equal(admissionWarnings(document, admission, hasTls).length, hasTls ? 0 : 1);
+  }
+});
+
+test("allow keeps a rule that admits clients without TLS, until --ssl replaces it", () => {
+  const [plain, tls] = ["host all all 10.0.1.0/24 scram-sha-256", "hostssl all all 10.0.1.0/24 scram-sha-256"];
+  const other = "host all all 10.0.0.0/8 reject";
+  const network = "10.0.1.0/24";
+  const before = { postgresql: { pg_hba: [plain, other, tls] } };
+  assert.equal(withAdmission(before, { network }, true), before);
+  assert.match(admissionWarnings(before, { network }, true).join(), /require it, repeat this command with --ssl$/);
+  const after = withAdmission(before, { network, ssl: true }, true);
+  assert.deepEqual(after.postgresql?.pg_hba, [tls, other]);
+  assert.deepEqual(withAdmission(after, { network, ssl: false }, true).postgresql?.pg_hba, [plain, other]);
 });
 
 test("network matching agrees with Node.js", () => {
