@@ -124,7 +124,7 @@ runBenchmark("distant", async () => {
       process.env.PGPASSFILE = cluster.passfile;
       await asClient(cluster, "CREATE TABLE marks (id int PRIMARY KEY)");
       await postponeSchedule(cluster, "a");
-      await succeed(cluster, "a", "backup", "setup", ...sftp.repository.map(throughRelay), "--yes");
+      await succeed(cluster, "a", "backup", "setup", ...sftp.repository.map(throughRelay), "--no-encryption", "--yes");
       // The cluster's first timeline has begun a directory, which in an old cluster would be filled up to here.
       addOldSegments(archiveIn(directory), 2, segments - (segments % 256), segments);
       for (let count = 0; count < incrementalBackups; count += 1)

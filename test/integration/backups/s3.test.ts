@@ -59,7 +59,7 @@ const useKeys = (given: string) => writeFileSync(keysFile, `repo1-s3-key=${key}\
 
 scenario("a wrong key is refused without being shown", async (cluster) => {
   useKeys("wrong-secret-key");
-  const { code, err } = await pgReplica(cluster, "a", "backup", "setup", ...repository, "--yes");
+  const { code, err } = await pgReplica(cluster, "a", "backup", "setup", ...repository, "--no-encryption", "--yes");
   assert.notEqual(code, 0);
   assert.match(err, /403.*SignatureDoesNotMatch/);
   assert.doesNotMatch(err, /wrong-secret-key|test-access-key/);
@@ -67,7 +67,8 @@ scenario("a wrong key is refused without being shown", async (cluster) => {
 
 scenario("an untrusted certificate and a missing bucket are named", async (cluster) => {
   useKeys(secret);
-  const refusal = async (...args: string[]) => (await pgReplica(cluster, "a", "backup", "setup", ...args, "--yes")).err;
+  const refusal = async (...args: string[]) =>
+    (await pgReplica(cluster, "a", "backup", "setup", ...args, "--no-encryption", "--yes")).err;
   const untrusting = repository.filter((word) => !/^--option$|ca-file/.test(word));
   assert.match(await refusal(...untrusting), /unable to verify certificate.*repo1-storage-ca-file/s);
   assert.match(await refusal(...repository, "--repo", "s3://mistyped/orders"), /NoSuchBucket/);
@@ -79,7 +80,10 @@ scenario(
     useKeys(secret);
     const isChangedBy = async (...options: string[]) =>
       JSON.parse(await succeed(cluster, "a", "backup", "setup", ...repository, "--format", "json", ...options)).changed;
-    assert.equal(await isChangedBy("--yes"), true);
+    const { err: refusal } = await pgReplica(cluster, "a", "backup", "setup", ...repository, "--yes");
+    assert.match(refusal, /would not be encrypted.*--passphrase-file.*--no-encryption/s);
+    assert.deepEqual(readdirSync(join(directory, "store/bucket")), []);
+    assert.equal(await isChangedBy("--no-encryption", "--yes"), true);
     assert.equal(await isChangedBy("--option", "compress-level=1", "--dry-run"), true);
     assert.equal(await isChangedBy("--yes"), false);
     assert.deepEqual(readdirSync(join(directory, "store/bucket/orders")), ["archive", "backup"]);

@@ -54,7 +54,17 @@ function expectHidden(text: string, secrets: readonly string[]): void {
 async function failOverInOutage(cluster: DemoCluster, { service, repository, secrets }: Store) {
   await asClient(cluster, "DROP TABLE IF EXISTS marks; CREATE TABLE marks (id int PRIMARY KEY)");
   // pgBackRest would otherwise try to connect for minutes.
-  const setup = await succeed(cluster, "a", "backup", "setup", ...repository, "--option", "io-timeout=10", "--yes");
+  const setup = await succeed(
+    cluster,
+    "a",
+    "backup",
+    "setup",
+    ...repository,
+    "--option",
+    "io-timeout=10",
+    "--no-encryption",
+    "--yes",
+  );
   assert.match(setup, /took full backup/);
   await service.stop();
   await addRow(cluster, 1);
@@ -97,7 +107,19 @@ scenario("a wrong key for Azure and a missing container are explained, and no ke
     await list(cluster, ...azure.repository, ...azure.withKey(wrongKey)),
     await list(cluster, ...azure.repository, ...azure.withKey(signature)),
     await list(cluster, ...azure.repository, ...azure.withKey(signature, "repo1-azure-key-type=sas")),
-    (await pgReplica(cluster, "a", "backup", "setup", ...azure.repository, "--repo", "azure://mistyped", "--yes")).err,
+    (
+      await pgReplica(
+        cluster,
+        "a",
+        "backup",
+        "setup",
+        ...azure.repository,
+        "--repo",
+        "azure://mistyped",
+        "--no-encryption",
+        "--yes",
+      )
+    ).err,
   ].join("\n");
   assert.match(answers, /403.*Check the access key.*repo1-azure-key-type=sas.*no backups.*Create the container/s);
   expectHidden(answers, [wrongKey, signature.slice(-20), ...azure.secrets]);

@@ -69,6 +69,7 @@ function addBackupCommands(program: Command, terminal: Terminal): void {
   const noWait = ["--no-wait", "return once it has been requested"] as const;
   const setup = command("setup", "make every node archive to a repository, and take the first backup");
   withFormat(withChange(withRepository(setup)))
+    .option("--no-encryption", "use an S3, Azure or SFTP repository without a passphrase")
     .option("--replace-archive-command", "replace the existing WAL archiving, which then stops")
     .option("--no-restart", "leave the restart for archive_mode to the operator")
     .option("--no-wait", "do not wait for the first backup")

@@ -66,6 +66,34 @@ export async function readSettings(flags: RepositoryFlags): Promise<RepositorySe
   return settings;
 }
 
+/** The options that, with the location and the stanza, say which service holds a repository. */
+const serviceOptions = ["repo1-s3-endpoint", "repo1-azure-account", "repo1-azure-endpoint", "repo1-storage-host"];
+
+/**
+ * Refuses to begin sending unencrypted backups to a remote store, unless the operator has declined encryption. The
+ * repository in use needs no new choice, because it cannot be encrypted afterwards.
+ * @param inUse the cluster's present settings, if they have the same location and stanza
+ * @throws CliError
+ */
+export function requireEncryptionChoice(
+  { location, options }: RepositorySettings,
+  inUse: RepositorySettings | null,
+  isDeclined: boolean,
+): void {
+  if ("repo1-cipher-pass" in options) {
+    if (isDeclined) throw new CliError("bad-usage", "--no-encryption conflicts with the passphrase that is given");
+    return;
+  }
+  const isInUse = inUse !== null && serviceOptions.every((name) => inUse.options[name] === options[name]);
+  const isRemote = "repo1-type" in options;
+  if (!isRemote || isInUse || isDeclined || options["repo1-cipher-type"] === "none") return;
+  throw new CliError(
+    "bad-usage",
+    `backups in ${location} would not be encrypted, and they contain all data and the configuration's secrets`,
+    "Add --passphrase-file FILE, and keep a copy of the passphrase outside the cluster. To decline encryption, or if the repository already has unencrypted backups, add --no-encryption.",
+  );
+}
+
 function parseOptions(lines: readonly string[], placeOf: (index: number) => string): Options {
   const options = new Map<string, string>();
   for (const [index, line] of lines.entries()) {

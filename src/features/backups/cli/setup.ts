@@ -26,10 +26,11 @@ import type { BackupsView } from "../state/view-types.js";
 import { requireApplied } from "./applied.js";
 import { untilAnswered } from "./ask.js";
 import { takeFirstBackup } from "./jobs.js";
-import { type RepositoryFlags, readSettings } from "./settings.js";
+import { type RepositoryFlags, readSettings, requireEncryptionChoice } from "./settings.js";
 
 export interface BackupSetupFlags extends ChangeFlags, RepositoryFlags {
   readonly replaceArchiveCommand?: boolean;
+  readonly encryption: boolean;
   readonly restart: boolean;
   readonly wait: boolean;
 }
@@ -47,6 +48,8 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
   const view = await readInformedView(agent);
   const isInUse = view.backups?.location === settings.location && view.backups.stanza === settings.stanza;
   const { nodes, absent } = dataNodes(view, isInUse);
+  const settingsInUse = isInUse ? await agent.call("getRepository") : null;
+  requireEncryptionChoice(settings, settingsInUse, !flags.encryption);
   const found = new Map<string, ArchiveSettings>();
   for (const node of nodes)
     found.set(node, await untilAnswered((ticket) => agent.call("inspectArchiving", { node, ticket })));
@@ -72,7 +75,7 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
   const changed =
     !hasBackup ||
     preview.changed ||
-    !isDeepStrictEqual(await agent.call("getRepository"), settings) ||
+    !isDeepStrictEqual(settingsInUse, settings) ||
     (flags.restart && (await needsRestart(agent, nodes)));
 
   const restarts =

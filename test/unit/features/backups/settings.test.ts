@@ -5,7 +5,11 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { chooseCloneSources } from "../../../../src/control/server/clone-source.js";
-import { type RepositoryFlags, readSettings } from "../../../../src/features/backups/cli/settings.js";
+import {
+  type RepositoryFlags,
+  readSettings,
+  requireEncryptionChoice,
+} from "../../../../src/features/backups/cli/settings.js";
 import { withBackupSettings } from "../../../../src/features/backups/state/kept-settings.js";
 import {
   archiveCommand,
@@ -15,6 +19,22 @@ import {
   withoutOwnCommand,
 } from "../../../../src/features/backups/state/shell-commands.js";
 import { withScratch } from "../../../../src/features/backups/tasks/archive-files.js";
+
+test("a remote repository needs a passphrase or a refusal of one, unless the cluster already uses it", () => {
+  const settings = (options: Record<string, string>) => ({ location: "there", stanza: "main", options });
+  for (const type of ["s3", "azure", "sftp"]) {
+    const plain = settings({ "repo1-type": type });
+    assert.throws(() => requireEncryptionChoice(plain, null, false), /would not be encrypted/);
+    requireEncryptionChoice(plain, null, true);
+    requireEncryptionChoice(plain, settings({ ...plain.options, "process-max": "2" }), false);
+    const encrypted = settings({ ...plain.options, "repo1-cipher-pass": "sesame" });
+    requireEncryptionChoice(encrypted, null, false);
+    assert.throws(() => requireEncryptionChoice(encrypted, null, true), /conflicts with the passphrase/);
+  }
+  const at = (endpoint: string) => settings({ "repo1-type": "s3", "repo1-s3-endpoint": endpoint });
+  assert.throws(() => requireEncryptionChoice(at("new"), at("old"), false), /would not be encrypted/);
+  requireEncryptionChoice(settings({ "repo1-path": "/mnt/backups" }), null, false);
+});
 
 test("an S3 location becomes pgBackRest's options", async () => {
   const flags = {
