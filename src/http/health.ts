@@ -95,9 +95,14 @@ export function ownMember(view: NodeView): MemberView | undefined {
   return view.members.find((member) => member.id === view.self.id);
 }
 
-function isSynchronous(view: NodeView): boolean {
-  const own = ownMember(view);
-  return own?.syncState === "sync" || own?.syncState === "quorum";
+function confirmsCommits(member: MemberView | undefined): boolean {
+  return member?.syncState === "sync" || member?.syncState === "quorum";
+}
+
+/** Without a majority, this node cannot know that commits still wait for it. */
+function confirmsEveryCommit(view: NodeView): boolean {
+  const { syncSet, quorum } = view;
+  return quorum && syncSet !== undefined && syncSet.acks === syncSet.members.length - 1;
 }
 
 /** False if the agent's loop is late by more than one lease period on the primary, or two elsewhere. */
@@ -107,10 +112,20 @@ export function isAlive(view: NodeView): boolean {
 }
 
 const primary: HealthCheck = isWritablePrimary;
-const asynchronous: HealthCheck = (view, query) => isBalancedReplica(view, query) && !isSynchronous(view);
 
 /** Matches a standby whose acknowledgement counts toward a commit. */
-const isSynchronousReplica: HealthCheck = (view, query) => isBalancedReplica(view, query) && isSynchronous(view);
+const isQuorumReplica: HealthCheck = (view, query) =>
+  isBalancedReplica(view, query) && confirmsCommits(ownMember(view));
+
+/** Matches a standby that has every acknowledged commit, because no other can confirm one in its place. */
+const isSynchronousReplica: HealthCheck = (view, query) => isQuorumReplica(view, query) && confirmsEveryCommit(view);
+
+/** If every standby confirms commits, they all match. A load balancer would otherwise have no server for this path. */
+const asynchronous: HealthCheck = (view, query) => {
+  const isOffered = ({ syncState, tags, maintenance }: MemberView) =>
+    syncState === "async" && !tags.noloadbalance && maintenance === undefined;
+  return isBalancedReplica(view, query) && !(confirmsCommits(ownMember(view)) && view.members.some(isOffered));
+};
 
 export const healthChecks: Readonly<Record<string, HealthCheck>> = {
   "/": primary,
@@ -127,8 +142,8 @@ export const healthChecks: Readonly<Record<string, HealthCheck>> = {
   "/synchronous": isSynchronousReplica,
   "/read-only-sync": (view, query) => isReadableLeader(view) || isSynchronousReplica(view, query),
   "/read-only-synchronous": (view, query) => isReadableLeader(view) || isSynchronousReplica(view, query),
-  "/quorum": isSynchronousReplica,
-  "/read-only-quorum": (view, query) => isReadableLeader(view) || isSynchronousReplica(view, query),
+  "/quorum": isQuorumReplica,
+  "/read-only-quorum": (view, query) => isReadableLeader(view) || isQuorumReplica(view, query),
   "/async": asynchronous,
   "/asynchronous": asynchronous,
   "/health": (view) => isUp(view) && view.self.mayBeOutdated !== true,
@@ -152,10 +167,15 @@ function unappliedBytes(view: NodeView): number {
   return Math.max(0, lsnDifference(receiveLsn, replayLsn));
 }
 
+/** Patroni ignores tags in these checks, so that a load balancer finds the leader wherever it is. */
+const leaderChecks: readonly HealthCheck[] = [primary, isLeader, isStandbyLeader];
+
 /** A tag that the node does not have never matches (Patroni's rule). */
-export function tagsMatch(view: NodeView, wanted: HealthQuery["tags"]): boolean {
+export function passes(check: HealthCheck, view: NodeView, query: HealthQuery): boolean {
   const tags = patroniTags(view.self.tags);
-  return wanted.every(({ name, value }) => Object.hasOwn(tags, name) && String(tags[name]) === value.toLowerCase());
+  const hasTag = ({ name, value }: HealthQuery["tags"][number]) =>
+    Object.hasOwn(tags, name) && String(tags[name]).toLowerCase() === value.toLowerCase();
+  return check(view, query) && (leaderChecks.includes(check) || query.tags.every(hasTag));
 }
 
 /** Returns the tags under the names that operators configure. */

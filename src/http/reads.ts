@@ -6,7 +6,7 @@ import { clusterBody, configBody, historyBody, nodeBody, withoutVersions } from 
 import { onBehalfOf } from "./commands.js";
 import { getConfig, hasConfigToken } from "./config.js";
 import { QueryError } from "./errors.js";
-import { healthChecks, tagsMatch } from "./health.js";
+import { healthChecks, passes } from "./health.js";
 import { metricsContentType, renderMetrics } from "./metrics.js";
 import { operationBody } from "./operation-body.js";
 import { pageFile, type ReadPageFile, wantsPage } from "./page.js";
@@ -116,10 +116,7 @@ async function answer(view: () => NodeView, method: string, path: string, query:
 const pages: ReadonlyMap<string, Page> = new Map<string, Page>([
   ...Object.entries(healthChecks).map(([path, check]): [string, Page] => [
     path,
-    (view, parameters) => {
-      const query = parseHealthQuery(parameters);
-      return json(check(view, query) && tagsMatch(view, query.tags) ? 200 : 503, nodeBody(view));
-    },
+    (view, parameters) => json(passes(check, view, parseHealthQuery(parameters)) ? 200 : 503, nodeBody(view)),
   ]),
   ["/patroni", (view) => json(200, nodeBody(view))],
   ["/cluster", (view) => json(200, clusterBody(view))],

@@ -490,14 +490,12 @@ const okOn = {
     "/operations",
     "/config",
     "/metrics",
-    "/read-only-sync",
-    "/read-only-synchronous",
     "/read-only-quorum",
     ...pageFiles,
   ],
-  primary: ["/", "/primary", "/master", "/read-write", "/leader"],
-  standby: ["/replica", "/sync", "/synchronous", "/quorum"],
-  none: ["/async", "/asynchronous", "/standby-leader", "/standby_leader"],
+  primary: ["/", "/primary", "/master", "/read-write", "/leader", "/read-only-sync", "/read-only-synchronous"],
+  standby: ["/replica", "/quorum", "/async", "/asynchronous"],
+  none: ["/sync", "/synchronous", "/standby-leader", "/standby_leader"],
 };
 
 async function expectHttp(cluster: DemoCluster, name: string, at: PrimaryStatus): Promise<void> {

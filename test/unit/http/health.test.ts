@@ -178,9 +178,25 @@ test("tag_NAME must match the node's tag; a tag that it does not have never matc
   });
 });
 
-test("a synchronous standby is not asynchronous", async () => {
-  const members = [fakeMember(1, "a"), fakeMember(2, "b", { syncState: "quorum" })];
-  await expectCodes(standbyView({ members }), { "/async": 503, "/replica": 200 });
+test("a custom tag matches as it is written, and no tag hides the leader", async () => {
+  const self = { tags: { ...none, custom: { zone: "North" } } };
+  await expectCodes(standbyView({ self }), { "/replica?tag_zone=North": 200, "/replica?tag_zone=south": 503 });
+  await expectCodes(primaryView({ self }), {
+    "/primary?tag_zone=south": 200,
+    "/leader?tag_zone=south": 200,
+    "/read-only?tag_zone=south": 503,
+  });
+});
+
+test("a standby that confirms commits passes /async only while no other standby does", async () => {
+  const beside = (changes: Parameters<typeof fakeMember>[2]) =>
+    standbyView({
+      members: [fakeMember(1, "a"), fakeMember(2, "b", { syncState: "quorum" }), fakeMember(3, "c", changes)],
+    });
+  await expectCodes(beside({ syncState: "async" }), { "/async": 503, "/replica": 200 });
+  await expectCodes(beside({ syncState: "quorum" }), { "/async": 200 });
+  await expectCodes(beside({ syncState: null }), { "/async": 200 });
+  await expectCodes(beside({ syncState: "async", tags: { ...none, noloadbalance: true } }), { "/async": 200 });
 });
 
 test("liveness fails after one lease without a loop on the primary, after two on a standby", async () => {
@@ -233,16 +249,22 @@ test("an unknown path is 404 with the list of paths", async () => {
   assert.ok(body.paths.includes("/primary") && body.paths.includes("/metrics"));
 });
 
-test("a standby whose confirmation counts passes the synchronous checks, any other does not", async () => {
-  const members = (syncState: "quorum" | "async") => [fakeMember(1, "a"), fakeMember(2, "b", { syncState })];
-  const readOnly = ["/read-only-sync", "/read-only-synchronous", "/read-only-quorum"];
-  const paths = ["/sync", "/synchronous", "/quorum", ...readOnly];
-  for (const path of paths) {
-    assert.equal(await status(standbyView({ members: members("quorum") }), path), 200, path);
-    assert.equal(await status(standbyView({ members: members("async") }), path), 503, path);
+test("/quorum matches a standby whose confirmation counts, and /sync only one that has every commit", async () => {
+  const standby = (syncState: "quorum" | "async", acks: number, quorum = true) =>
+    standbyView({
+      members: [fakeMember(1, "a"), fakeMember(2, "b", { syncState }), fakeMember(3, "c", { syncState: "quorum" })],
+      syncSet: { members: [1, 2, 3], acks },
+      quorum,
+    });
+  const synchronous = ["/sync", "/synchronous", "/read-only-sync", "/read-only-synchronous"];
+  for (const path of [...synchronous, "/quorum", "/read-only-quorum"]) {
+    const ifReplaceable = synchronous.includes(path) ? 503 : 200;
+    assert.equal(await status(standby("quorum", 2), path), 200, path);
+    assert.equal(await status(standby("quorum", 1), path), ifReplaceable, path);
+    assert.equal(await status(standby("quorum", 2, false), path), ifReplaceable, path);
+    assert.equal(await status(standby("async", 2), path), 503, path);
     assert.equal(await status(primaryView(), path), path.startsWith("/read-only") ? 200 : 503, path);
   }
-  assert.equal(await status(standbyView({ members: members("quorum") }), "/async"), 503);
 });
 
 test("legacy paths and standby-cluster paths are answered", async () => {
