@@ -1,13 +1,13 @@
 /** Converts Patroni's dynamic and local configuration to a cluster configuration, following Patroni's precedence. */
 import { isDeepStrictEqual } from "node:util";
 import { ConfigError, parseDocument } from "../../control/config/input.js";
-import { parseBoolean } from "../../control/config/parameters.js";
 import type { ConfigDocument } from "../../control/state/config.js";
-import { parseBytes, parseDurationMs } from "../../control/values/quantity.js";
 import { CliError } from "../errors.js";
+import { failoverSettings, quorumRules, synchronousMode } from "./failover.js";
 import { adoptionOptions, type PatroniNode } from "./node-options.js";
 import { Entry } from "./source.js";
-import { nostreamReason, syncPriorityReason, whyUnmapped } from "./unmapped.js";
+import { tagsOf } from "./tags.js";
+import { whyUnmapped } from "./unmapped.js";
 
 export interface Conversion {
   readonly document: ConfigDocument;
@@ -34,25 +34,34 @@ export function convertPatroni(sources: readonly Entry[]): Conversion {
   const locals = sources.filter((source) => localKeys.some((key) => source.at(key).exists));
   const dynamic = dynamicConfiguration(sources, locals, notes);
   const nodes = namedNodes(locals, notes);
-  const parameters = factorOut(
-    nodes.map(({ config }) => ({ ...parametersOf(config, "node"), ...tagsOf(config.at("tags"), notes) })),
-  );
+  const tags = nodes.map(({ config }) => tagsOf(config.at("tags"), notes));
+  const ownParameters = nodes.map(({ config }, at) => ({
+    ...parametersOf(config, "node"),
+    ...(tags[at]?.length ? { "pg_replica.tags": tags[at].join(", ") } : {}),
+  }));
+  const parameters = factorOut(ownParameters);
   // In Patroni, a node's own rules replace the shared ones.
   const sharedRules = rulesOf(dynamic, dynamic);
   const rules = factorOut(
     nodes.map(({ config }) => ({ ...withoutOwnFiles(sharedRules, config), ...rulesOf(config, dynamic) })),
   );
+  const synchronous = synchronousMode(dynamic);
   const overrides = nodes.map(({ name }, at) => [name, { parameters: parameters.own[at], ...rules.own[at] }]);
   const document = parseDocument({
     name: clusterName(locals),
     postgresql: {
-      parameters: { ...parametersOf(dynamic, "cluster"), ...parameters.common, ...failoverSettings(dynamic, notes) },
+      parameters: {
+        ...parametersOf(dynamic, "cluster"),
+        ...parameters.common,
+        ...failoverSettings(dynamic, synchronous, notes),
+      },
       ...(nodes.length === 0 ? sharedRules : rules.common),
     },
     nodes: Object.fromEntries(overrides),
     slots: slotsOf(dynamic, nodes),
+    quorum: quorumRules(dynamic, synchronous, ownParameters, notes),
   });
-  const options = new Map(nodes.map((node) => [node.name, adoptionOptions(node, nodes)]));
+  const options = new Map(nodes.map((node, at) => [node.name, adoptionOptions(node, nodes, tags[at] ?? [])]));
   const unmapped = sources.flatMap((source) =>
     source.leftovers(whyUnmapped).map((leftover) => ({ file: source.file, ...leftover })),
   );
@@ -189,67 +198,6 @@ function rulesOf(config: Entry, dynamic: Entry): Values {
     else if (accepts(entry, { postgresql: { [entry.key]: entry.value } })) rules[entry.key] = entry.value;
   }
   return rules;
-}
-
-/** Returns null if the entry is absent, or invalid and therefore unmapped. */
-function parsed<T>(entry: Entry, parse: (text: string) => T | null): T | null {
-  const text = entry.text();
-  const value = text === undefined ? null : parse(text);
-  if (text !== undefined && value === null) entry.reject("invalid value");
-  return value;
-}
-
-function failoverSettings(dynamic: Entry, notes: string[]): Values {
-  const settings: Values = {};
-  const ttlMs = parsed(dynamic.at("ttl"), (text) => parseDurationMs(text, "s"));
-  if (ttlMs !== null) {
-    const timeout = `${Math.min(Math.max(ttlMs / 1000, 1), 600)}s`;
-    settings["pg_replica.failover_timeout_ms"] = timeout;
-    notes.push(`ttl became pg_replica.failover_timeout_ms = ${timeout}. Remove that line to use the default of 3s.`);
-  }
-  const lag = parsed(dynamic.at("maximum_lag_on_failover"), (text) => parseBytes(text, "B"));
-  // Patroni applies its default too.
-  settings["pg_replica.maximum_lag_on_failover"] = `${Math.floor((lag ?? 1024 * 1024) / 1024)}kB`;
-  if (parsed(dynamic.at("synchronous_mode"), (text) => /^quorum$/i.test(text) || parseBoolean(text))) {
-    settings["pg_replica.synchronous"] = "quorum";
-    notes.push("synchronous_mode became quorum mode. Without a witness, it behaves like synchronous_mode_strict.");
-  } else {
-    notes.push(
-      "Commits will wait for a standby, because quorum mode is the default. To keep Patroni's asynchronous mode, set pg_replica.synchronous = async.",
-    );
-  }
-  return settings;
-}
-
-function tagsOf(section: Entry, notes: string[]): Values {
-  const flag = (tag: string) => parsed(section.at(tag), parseBoolean);
-  const syncPriority = priorityOf(section, "sync_priority", "nosync");
-  // The default of 1 ranks nothing by itself.
-  if (syncPriority !== null && syncPriority > 1) section.at("sync_priority").reject(syncPriorityReason);
-  const isArchiveOnly = flag("nostream");
-  if (isArchiveOnly) section.at("nostream").reject(nostreamReason);
-  // Patroni's commits never wait for either kind of node.
-  const isNeverSync = isArchiveOnly || (syncPriority !== null && syncPriority <= 0);
-  const tags = ["nofailover", "nosync", "noloadbalance"].filter(
-    (tag) => flag(tag) || (tag === "nosync" && isNeverSync),
-  );
-  const priority = priorityOf(section, "failover_priority", "nofailover");
-  if (priority !== null) {
-    tags.push(`failover_priority=${priority > 0 ? priority + 99 : 0}`);
-    if (priority > 0) notes.push("failover_priority was raised by 99, because its default is 100 instead of 1.");
-  }
-  // A tag that is switched off has no effect to lose.
-  for (const tag of section.children()) if (tag.value === "off") tag.use();
-  return tags.length === 0 ? {} : { "pg_replica.tags": tags.join(", ") };
-}
-
-/** A priority of 0 or less means the same as `flag`. If the two contradict each other, Patroni follows the flag. */
-function priorityOf(tags: Entry, name: string, flag: string): number | null {
-  const priority = parsed(tags.at(name), (text) => (/^-?\d{1,9}$/.test(text) ? Number(text) : null));
-  const isExcluded = parsed(tags.at(flag), parseBoolean);
-  if (priority === null || isExcluded === null || isExcluded === priority <= 0) return priority;
-  tags.at(name).reject(`Patroni ignores it, because it contradicts ${flag}`);
-  return null;
 }
 
 function slotsOf(dynamic: Entry, nodes: readonly PatroniNode[]): Values {

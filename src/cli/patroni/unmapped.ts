@@ -9,7 +9,6 @@ const reasons: ReadonlyArray<readonly [path: RegExp, reason: string]> = [
   [/^watchdog$/, "not needed; each backend checks the primary's lease"],
   [/^(check_timeline|postgresql\.(use_pg_rewind|use_slots|remove_data_directory_on_\w+))$/, "always enabled"],
   [/^(master|primary)_start_timeout$/, "a crash of the primary always causes a failover"],
-  [/^synchronous_(node_count|mode_strict)$/, "set quorum.acks or quorum.strict once all nodes have joined"],
   [/^tags\.replicatefrom$/, "add it to pg_replica.tags once the upstream has joined"],
   [/^pause$/, 'use "pg_replica pause"'],
   [
@@ -32,10 +31,8 @@ const reasons: ReadonlyArray<readonly [path: RegExp, reason: string]> = [
   [/^restapi\.allowlist\w*$/, "no equivalent; use a firewall"],
   [/^(postgresql\.use_unix_socket\w*|restapi\.connect_address|ctl)$/, "not needed"],
   [/^restapi\.authentication$/, "set pg_replica.http_token_file; until then the HTTP API is read-only"],
-  [
-    /^restapi\.((cert|key|ca)file|verify_client)$/,
-    "set pg_replica.http_tls_* on each node; until then HTTP is not encrypted",
-  ],
+  [/^restapi\.keyfile_password$/, 'not supported; remove the password from the key with "openssl pkey"'],
+  [/^restapi\.((key|ca)file|verify_client)$/, "Patroni ignores it without certfile"],
   [/^log$/, "the agent writes to the server log; see pg_replica.log_level"],
 ];
 

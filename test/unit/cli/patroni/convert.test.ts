@@ -95,13 +95,7 @@ test("every key that is not converted is listed, without its value", () => {
       "etcd3",
       "bootstrap.dcs",
       "postgresql.authentication.replication.password",
-      ...[
-        "postgresql.parameters.max_connections",
-        "postgresql.parameters.port",
-        "tags.nosync",
-        "tags.dc",
-        "future.key",
-      ],
+      ...["postgresql.parameters.max_connections", "postgresql.parameters.port", "tags.nosync", "future.key"],
     ],
   );
   assert.doesNotMatch(JSON.stringify([unmapped, rest, ...rest.options]), /hunter2/);
@@ -167,4 +161,44 @@ test("unusable input is rejected with its cause", () => {
   assert.throws(() => convert(dynamic, dynamic), /both .* contain a dynamic configuration/);
   assert.throws(() => convert(local("a"), local("A")), /describe node "a"/);
   assert.throws(() => convert(local("a"), local("b", "scope: test")), /different clusters/);
+});
+
+test("synchronous mode keeps its copies, and a fixed standby becomes every eligible one", () => {
+  const nodes = [local("a"), local("b"), local("c")];
+  const rules = (settings: string, files = nodes) => ({ ...convert(settings, ...files).document.quorum });
+  assert.deepEqual(rules("synchronous_mode: true"), { acks: 2 });
+  assert.match(convert("synchronous_mode: true", ...nodes).notes.join(), /\/sync.*config unset quorum\.acks/);
+  assert.deepEqual(rules("synchronous_mode: quorum"), {});
+  assert.deepEqual(rules("synchronous_mode: quorum\nsynchronous_node_count: 5"), { acks: 2 });
+  assert.deepEqual(rules("synchronous_mode: true\nsynchronous_node_count: 2", []), { acks: 2 });
+  assert.deepEqual(rules("synchronous_mode: false\nsynchronous_mode_strict: true"), {});
+  for (const last of ["tags: {nosync: true}", "tags: {failover_priority: 0}", "    recovery_min_apply_delay: 1h"]) {
+    const files = [local("a"), local("b"), local("c", last)];
+    assert.deepEqual(rules("synchronous_mode: true\nsynchronous_mode_strict: true", files), { strict: true }, last);
+  }
+});
+
+const settingsOf = (file: string) =>
+  (convert(file).options.get("a") ?? []).filter((word) => word.includes("pg_replica."));
+
+test("tags, also custom ones, apply from a node's first start", () => {
+  const file = local("a", "tags: {nofailover: true, zone: North, ssd: yes, 'bad name': x, rack: 'a, nosync'}");
+  assert.deepEqual(settingsOf(file), ["pg_replica.tags=nofailover, tag_zone=North, tag_ssd=true"]);
+  const lost = convert(file).unmapped.filter(({ path }) => path.startsWith("tags."));
+  assert.deepEqual(
+    lost.map(({ path }) => path),
+    ["tags.bad name", "tags.rack"],
+  );
+});
+
+test("the REST API keeps its certificate, and a client certificate gains no power", () => {
+  const https = (more: string) =>
+    settingsOf(`name: a\nscope: s\nrestapi: {certfile: /api.crt, cafile: /ca.crt, ${more}}`)
+      .join(" ")
+      .replaceAll("pg_replica.http_", "");
+  assert.equal(https("keyfile: /api.key"), "tls_cert_file=/api.crt tls_key_file=/api.key");
+  const own = "tls_cert_file=/api.crt tls_key_file=/api.crt";
+  assert.equal(https("verify_client: optional"), `${own} tls_ca_file=/ca.crt`);
+  assert.equal(https("verify_client: required"), `${own} tls_ca_file=/ca.crt protect_reads=on`);
+  assert.equal(https("verify_client: required, authentication: {username: u, password: p}"), `${own} protect_reads=on`);
 });
