@@ -8,6 +8,7 @@ import { ConfigError } from "../control/config/input.js";
 import { parseBoolean } from "../control/config/parameters.js";
 import { type ConfigDocument, maxDocumentBytes } from "../control/state/config.js";
 import type { NodeView } from "../control/view/node-view.js";
+import { anonymousDocument } from "./anonymous.js";
 import { authorize, type TokenSource } from "./auth.js";
 import { readBody } from "./body.js";
 import type { RunCommand } from "./commands.js";
@@ -40,8 +41,12 @@ export async function hasConfigToken(
   return (await authorize({ header, hasCertificate: false }, options.configToken)) === null;
 }
 
-export async function getConfig(options: ConfigOptions, withSecrets: boolean): Promise<Reply> {
-  return respond(options.view(), await read(options, withSecrets));
+export async function getConfig(
+  options: ConfigOptions,
+  reader: "privileged" | "authenticated" | "anonymous",
+): Promise<Reply> {
+  const current = await read(options, reader === "privileged");
+  return respond(options.view(), current, reader === "anonymous" ? anonymousDocument(current.document) : undefined);
 }
 
 /** Handles PATCH and PUT. Unless the body has `pause`, automatic failover stays as it is. */
@@ -116,10 +121,10 @@ async function read({ view, command }: ConfigOptions, withSecrets: boolean): Pro
 }
 
 /** The body must remain a valid request, so warnings go into a header. Clients limit the size of that. */
-function respond(view: NodeView, { version, document, warnings = [] }: Changed): Reply {
+function respond(view: NodeView, { version, document, warnings = [] }: Changed, shown = document): Reply {
   const values = warnings
     .slice(0, 8)
     .map((text) => `299 - ${JSON.stringify(text.slice(0, 700).replace(/[^ -~]/g, "?"))}`);
   const headers = { ETag: `"${version}"`, ...(values.length > 0 && { Warning: values.join(", ") }) };
-  return json(200, toPatroni(view, document, version), headers);
+  return json(200, toPatroni(view, document, version, shown), headers);
 }

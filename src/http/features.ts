@@ -40,6 +40,8 @@ export interface HttpFeature {
   readonly metrics?: readonly Metric[];
   readonly routes?: readonly KeyedRoute[];
   cards?(view: NodeView): PageCards;
+  /** Replaces the feature's part of the view for a reader who has not authenticated (anonymous.ts). */
+  anonymous?(view: NodeView): Partial<NodeView>;
 }
 
 export const httpFeatures = new Seam<HttpFeature>();

@@ -2,6 +2,7 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import { describeError } from "../control/errors.js";
 import type { TakeTurn } from "../transport/turns.js";
+import { anonymousView } from "./anonymous.js";
 import { EventStream, maxReaders } from "./event-stream.js";
 import { eventHeaders } from "./page.js";
 import { type AppOptions, answerRead, deniedRead, pathOf, readAccess } from "./reads.js";
@@ -16,7 +17,9 @@ export const maxRequests = 2048;
 
 export function createListener(app: AppOptions): RequestListener {
   const { view, protectReads, part } = app;
-  const events = new EventStream(view, () => app.writes?.isConfigured() ?? false);
+  const takesChanges = () => app.writes?.isConfigured() ?? false;
+  const events = new EventStream(view, takesChanges);
+  const anonymousEvents = new EventStream(() => anonymousView(view()), takesChanges);
   let requests = 0;
 
   async function answer(
@@ -46,15 +49,16 @@ export function createListener(app: AppOptions): RequestListener {
     if (method !== "GET" || path !== "/events")
       return send(outgoing, await answerRead(options, request, url, certified));
 
-    const { denial } = await readAccess(options, request, certified);
+    const { denial, isAuthenticated } = await readAccess(options, request, certified);
     if (denial !== null) return send(outgoing, deniedRead(denial, headers.get("accept")));
-    if (events.readers >= maxReaders) {
+    if (events.readers + anonymousEvents.readers >= maxReaders) {
       const message = `too many event stream clients on this node (limit ${maxReaders})`;
       return send(outgoing, json(503, { error: "too-many", message }));
     }
     const sharing = eventHeaders(view(), headers.get("origin"));
     outgoing.writeHead(200, { "Content-Type": "text/event-stream; charset=utf-8", ...always, ...sharing });
-    events.add(outgoing, async () => !protectReads?.() || (await readAccess(app, request, certified)).denial === null);
+    if (isAuthenticated) events.add(outgoing, async () => (await readAccess(app, request, certified)).isAuthenticated);
+    else anonymousEvents.add(outgoing, async () => !protectReads?.());
   }
 
   return inOrder((incoming, outgoing, takeTurn) => {

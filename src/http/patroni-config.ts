@@ -4,7 +4,7 @@ import { ConfigError, isMapping, parseDocument, patchDocument } from "../control
 import { withKeptMode } from "../control/config/mode-change.js";
 import { declaredSettings, parseBoolean } from "../control/config/parameters.js";
 import { hidden } from "../control/config/secrets.js";
-import type { ConfigDocument } from "../control/state/config.js";
+import { type ConfigDocument, sameDocument } from "../control/state/config.js";
 import { parseBytes } from "../control/values/quantity.js";
 import type { NodeView } from "../control/view/node-view.js";
 import { configBody } from "./bodies.js";
@@ -54,16 +54,18 @@ const versionKey = "config_version";
 /**
  * A requested setting is shown even if it is not in force yet. Monitors hash the body to notice changes, so one with hidden
  * values also has the version. A digest would let a reader test guesses of a password.
+ * @param shown the part of the document that the reader may see
  */
-export function toPatroni(view: NodeView, document: ConfigDocument, version?: number): Body {
+export function toPatroni(view: NodeView, document: ConfigDocument, version?: number, shown = document): Body {
   const requested = view.awaitsQuorumMode ? "quorum" : view.synchronous;
   const { leaseMs = view.leaseMs, mode = requested } = declaredSettings(document);
   const fixed = configBody({ ...view, leaseMs, synchronous: mode });
-  const isPartial = version !== undefined && JSON.stringify(document).includes(JSON.stringify(hidden));
+  const isPartial =
+    version !== undefined && (!sameDocument(shown, document) || JSON.stringify(shown).includes(JSON.stringify(hidden)));
   return {
     ...fixed,
-    ...document,
-    postgresql: { ...(fixed.postgresql as Body), ...document.postgresql },
+    ...shown,
+    postgresql: { ...(fixed.postgresql as Body), ...shown.postgresql },
     ...(isPartial && { pg_replica: { ...(fixed.pg_replica as Body), [versionKey]: version } }),
   };
 }

@@ -1,6 +1,7 @@
 /** The routes that only read. They are answered from the node's view without touching PostgreSQL. */
 
 import type { NodeView } from "../control/view/node-view.js";
+import { anonymousView } from "./anonymous.js";
 import { authorize, type Denial } from "./auth.js";
 import { clusterBody, configBody, historyBody, nodeBody, withoutVersions } from "./bodies.js";
 import { onBehalfOf } from "./commands.js";
@@ -54,7 +55,8 @@ export async function answerRead(
   if (method === "GET" && path === "/config" && options.writes !== undefined) {
     const isPrivileged = await hasConfigToken(request, options.writes);
     const command = onBehalfOf(isPrivileged ? "httpAdmin" : "httpReader", options.writes.command);
-    if (isPrivileged || access.denial === null) return getConfig({ view: options.view, command }, isPrivileged);
+    const reader = isPrivileged ? "privileged" : access.isAuthenticated ? "authenticated" : "anonymous";
+    if (isPrivileged || access.denial === null) return getConfig({ view: options.view, command }, reader);
   }
   const isForPage = options.page !== undefined && wantsPage(method, path, accept);
   const isHealthCheck = Object.hasOwn(healthChecks, path) && !isForPage;
@@ -66,24 +68,29 @@ export async function answerRead(
     const file = await pageFile(path, options.view(), options.page);
     if (file !== null) return file;
   }
-  const reply = await answer(access.versions ? view : () => withoutVersions(view()), method, path, url.searchParams);
+  // A health check's body has nothing to hide but versions.
+  const shown = access.isAuthenticated || isHealthCheck ? view : () => anonymousView(view());
+  const reply = await answer(access.versions ? shown : () => withoutVersions(shown()), method, path, url.searchParams);
   // HAProxy's httpchk sends OPTIONS and needs only the status. A reply to HEAD must not have a body.
   return method === "GET" || reply.status === 405 ? reply : { ...reply, body: null };
 }
 
-/**
- * `versions` is true if software versions may be shown: to authenticated clients, or to all if no authentication is
- * configured.
- */
+export interface ReadAccess {
+  readonly denial: Denial | null;
+  readonly isAuthenticated: boolean;
+  /** True if software versions may be shown: to authenticated clients, or to all if no authentication is configured. */
+  readonly versions: boolean;
+}
+
 export async function readAccess(
   { protectReads, writes }: AppOptions,
   request: RequestHead,
   certified: boolean,
-): Promise<{ readonly denial: Denial | null; readonly versions: boolean }> {
+): Promise<ReadAccess> {
   const isProtected = protectReads?.() === true;
-  if (!isProtected && writes?.isConfigured() !== true) return { denial: null, versions: true };
+  if (!isProtected && writes?.isConfigured() !== true) return { denial: null, isAuthenticated: false, versions: true };
   const denial = await authorize(callerOf(request, certified), writes?.token ?? (() => Promise.resolve(null)));
-  return { denial: isProtected ? denial : null, versions: denial === null };
+  return { denial: isProtected ? denial : null, isAuthenticated: denial === null, versions: denial === null };
 }
 
 /**

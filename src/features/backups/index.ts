@@ -6,6 +6,7 @@ import { counter } from "../../control/values/schema.js";
 import { dateMs } from "../../transport/fields.js";
 import type { Feature } from "../feature.js";
 import { backupsAgent } from "./agent/feature.js";
+import { anonymousBackups } from "./http/anonymous.js";
 import { backupMetrics } from "./http/metrics.js";
 import { backupsState } from "./state/feature.js";
 
@@ -21,7 +22,7 @@ export const backups: Feature = {
   gossip: {
     backup: v.exactOptional(v.object({ archivedAtMs: v.exactOptional(dateMs), percent: v.exactOptional(counter) })),
   },
-  http: { metrics: backupMetrics, cards: ({ backups }) => (backups ? { backups } : {}) },
+  http: { metrics: backupMetrics, cards: ({ backups }) => (backups ? { backups } : {}), anonymous: anonymousBackups },
   tasks: () => import("./tasks/table.js"),
   cli: () => import("./cli/program.js"),
 };

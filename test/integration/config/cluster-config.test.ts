@@ -145,8 +145,8 @@ scenario("values are stored verbatim, and secrets are hidden from public reads, 
     await cluster.node("a").view(),
     await cli("config", "diff"),
     await ask(cluster, "a", "SELECT * FROM pg_replica.config_history()"),
-    await (await fetch(`http://127.0.0.1:${httpPort}/config`)).text(),
   ];
+  assert.doesNotMatch(await (await fetch(`http://127.0.0.1:${httpPort}/config`)).text(), /archive_cleanup_command/);
   for (const output of shown.map((one) => JSON.stringify(one))) {
     assert.match(output, /archive_cleanup_command/);
     assert.doesNotMatch(output, /hunter2/);

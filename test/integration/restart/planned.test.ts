@@ -165,7 +165,10 @@ scenario("a rolling restart finishes after its CLI is killed, and restarts each 
   for (const log of logs) assert.equal((await log()).match(/received fast shutdown request/g)?.length, 1);
   assert.deepEqual(await newestOperation(cluster, "c"), shown);
   const response = await fetch(`http://127.0.0.1:${cluster.node("c").httpPort}/operations`);
-  assert.deepEqual(((await response.json()) as OperationBody[]).at(-1), shown);
+  assert.deepEqual(((await response.json()) as OperationBody[]).at(-1), {
+    ...shown,
+    requested_by: shown.requested_by.replace(/^\S+/, "an operator"),
+  });
 });
 
 scenario("a rolling restart keeps other changes out until it is canceled, which ends its drain", async (cluster) => {

@@ -1,4 +1,4 @@
-/** Backups as `doctor`, the metrics and the page show them. Unauthenticated readers see this, so it has no secrets. */
+/** Backups as `doctor`, the metrics and the page show them. It has no secrets. */
 
 import type { HeardGossip } from "../../../control/peers/heard.js";
 import type { ControlState } from "../../../control/state/control-state.js";
