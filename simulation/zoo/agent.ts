@@ -216,7 +216,7 @@ export const agent: readonly Mutant[] = [
     "The synchronous standbys are recorded as set, but the server is not told.",
     "src/agent/server/sync-standbys.js",
     {
-      "await this.#server.setSyncList(list, deadlineMs, onProgress);": "",
+      "this.#inheritedAcks = await this.#server.setSyncList(list, deadlineMs, onProgress);": "",
       "return hadMismatch && !matches;": "return false;",
     },
     failovers,

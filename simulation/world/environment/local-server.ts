@@ -2,6 +2,7 @@
 
 import type { Lsn } from "../../../src/control/values/lsn.js";
 import { compareTokens, formatToken } from "../../../src/control/values/token.js";
+import { formatInheritedList } from "../../../src/postgres/config/inherited-list.js";
 import type { DisabledLine } from "../../../src/postgres/config/rejected-lines.js";
 import { rejectingState, ServerError } from "../../../src/postgres/errors.js";
 import type { ServerObservation } from "../../../src/postgres/observation.js";
@@ -170,10 +171,12 @@ export function modelServer(
       await edit(["data"], "set the list", () => {
         reload();
         cluster.observer.settingList(host, list);
-        setList(cluster, host, list);
+        if (list.endsInherited) host.inheritedList = null;
+        // The model lets the non-members confirm every commit at once, which is the worst case for an election.
+        setList(cluster, host, host.inheritedList === null ? list : { members: [], acks: 0 });
       });
       await waitFor(() => listInForce(host), deadlineMs, "SYNC_LIST_NOT_PROVEN");
-      await step("list is in force", () => undefined);
+      return step("list is in force", () => host.inheritedList?.acks);
     },
     async writeMarker({ token }) {
       try {
@@ -313,7 +316,9 @@ function observe(host: AgentHost): ServerObservation {
     receiver: upstream === null ? waiting : { status: "streaming", latestEndLsn: toLsn(upstream.announced) },
     // Like a real start time, it differs from that of a machine which this one has replaced.
     postmasterStartTime: `${host.id}.${host.life}`,
-    synchronousStandbyNames: listOnDisk === null ? "" : formatSyncList(listOnDisk),
+    synchronousStandbyNames: host.inheritedList
+      ? formatInheritedList(host.inheritedList)
+      : formatSyncList(listOnDisk ?? { members: [], acks: 0 }),
     requiredStandbys: listOnDisk?.acks ?? 0,
     ...(!inRecovery && { commitLsn: toLsn(Math.max(host.branch.lastCommitAt, host.branch.forkAt)) }),
   };

@@ -3,6 +3,7 @@
 import type { SyncList } from "../../../src/control/state/durability.js";
 import type { Token } from "../../../src/control/values/token.js";
 import { compareTokens, tokensEqual } from "../../../src/control/values/token.js";
+import type { InheritedList } from "../../../src/postgres/config/inherited-list.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import type { Stall } from "../conditions/agent-knobs.js";
 import { foreverMs } from "../conditions/knobs.js";
@@ -77,6 +78,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   /** The highest timeline that has a history file here. */
   newestTimeline = 1;
   listOnDisk: SyncList | null = null;
+  inheritedList: InheritedList | null = null;
   rejoin: Rejoin | null = null;
   slots = new Set<string>();
   readonly retained: Retained = new Retained(this);

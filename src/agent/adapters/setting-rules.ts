@@ -5,6 +5,7 @@ import { describeError } from "../../control/errors.js";
 import { bySeverity, type Finding } from "../../control/values/findings.js";
 import { parseDurationMs } from "../../control/values/quantity.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
+import { parseInheritedList } from "../../postgres/config/inherited-list.js";
 import { checkServerSettings } from "../../postgres/config/settings.js";
 import { parseBoolean, parseInteger, parseList } from "../../postgres/config/start-settings.js";
 import { isLoopback, nameProblem, type Peer, parsePeers } from "../../transport/addresses.js";
@@ -20,6 +21,7 @@ export interface SettingFinding {
 
 const rules: ReadonlyArray<(facts: ConfigFacts) => SettingFinding[]> = [
   checkReplication,
+  checkInheritedList,
   checkIdentity,
   checkAdvertised,
   checkTls,
@@ -49,6 +51,20 @@ function checkReplication({ settings }: ConfigFacts): SettingFinding[] {
       problem: `it is ${value === "" ? "not set" : `"${value}"`}: ${why}`,
       fix: `${name} = '${wanted}'`,
     }));
+}
+
+function checkInheritedList({ settings, isMember }: ConfigFacts): SettingFinding[] {
+  const list = parseInheritedList(settings.synchronous_standby_names ?? "");
+  if (list === null || !isMember) return [];
+  const standbys = list.acks === 1 ? "a standby" : `${list.acks} standbys, with quorum.acks = ${list.acks}`;
+  return [
+    {
+      level: "warning",
+      setting: "synchronous_standby_names",
+      problem: `commits still wait for ${list.acks} of ${list.names} from before the adoption, so no failover is possible`,
+      fix: `join ${standbys}; or, to commit without standbys, run "pg_replica config set pg_replica.synchronous=async"`,
+    },
+  ];
 }
 
 function checkIdentity({ settings, isMember }: ConfigFacts): SettingFinding[] {

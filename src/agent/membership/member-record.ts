@@ -10,6 +10,7 @@ import type { Member } from "../../control/state/member.js";
 import { currentHolder } from "../../control/state/queries.js";
 import { type Tags, tagsSchema } from "../../control/state/tags.js";
 import { parse } from "../../control/values/schema.js";
+import { parseInheritedList } from "../../postgres/config/inherited-list.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import type { Transport } from "../../transport/types.js";
 import type { ChangedSettings } from "../config/changed-settings.js";
@@ -28,7 +29,9 @@ export interface MemberKeeperOptions extends NodeContext {
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly changed: Pick<ChangedSettings, "has" | "hasUnsavedChange" | "takenOver" | "objectors" | "noteObjectors">;
   readonly lease: Pick<LeaseKeeper, "settlement">;
-  readonly serverStatus?: { readonly observation: Pick<ServerObservation, "replayDelayMs"> | null };
+  readonly serverStatus?: {
+    readonly observation: Partial<Pick<ServerObservation, "replayDelayMs" | "synchronousStandbyNames">> | null;
+  };
   readonly volumes?: Pick<VolumeMonitor, "needsTags">;
 }
 
@@ -114,8 +117,23 @@ export class MemberKeeper {
   /** Proposes settings that are made on one node but apply to the whole cluster. */
   keepSettings(): void {
     if (!this.#options.readBarrier.caughtUp || this.#options.changed.hasUnsavedChange) return;
+    this.#keepInheritedRules();
     this.#keepMode();
     this.#keepLease();
+  }
+
+  /**
+   * Begins an adopted cluster's configuration with the quorum rules that its list of synchronous standbys implied. PostgreSQL
+   * never lets such a primary commit alone.
+   */
+  #keepInheritedRules(): void {
+    const { driver, selfId, serverStatus } = this.#options;
+    const { clusterId, config } = driver.state;
+    if (selfId !== founderId || clusterId === "" || config !== undefined) return;
+    const acks = parseInheritedList(serverStatus?.observation?.synchronousStandbyNames ?? "")?.acks;
+    if (acks === undefined) return;
+    const document = { quorum: { ...(acks > 1 && { acks }), strict: true } };
+    this.#submit({ type: "configure", base: 0, document, summary: "quorum rules from synchronous_standby_names" });
   }
 
   /** Proposes only a changed value, so that nodes with the old setting do not undo it at the next failover. */

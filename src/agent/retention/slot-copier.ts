@@ -10,6 +10,7 @@ import {
   slotNamed,
   stateOf,
 } from "../../control/retention/slot-rules.js";
+import type { ControlState } from "../../control/state/control-state.js";
 import { memberById, promotionOf } from "../../control/state/queries.js";
 import { noSlots, type RecordedSlot, type SlotRecord } from "../../control/state/retention.js";
 import { type Finding, findingOf, warning } from "../../control/values/findings.js";
@@ -17,6 +18,7 @@ import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
+import type { NodeId } from "../../raft/types.js";
 import { warnAndRecord } from "../server/history-notes.js";
 import type { CatalogAudit } from "./catalog-audit.js";
 import type { LocalSlots } from "./local-slots.js";
@@ -86,7 +88,7 @@ export class SlotCopier {
    */
   async takeOver(token: Token, marker: Token | null): Promise<void> {
     const { state, selfId } = this.#local.context;
-    const wasPrimary = promotionOf(state(), marker)?.holder === selfId;
+    const wasPrimary = marker === null ? isFounding(state(), selfId) : promotionOf(state(), marker)?.holder === selfId;
     const unguarded = new Set<string>();
     await this.#begin(wasPrimary);
     if (oldestXmin(this.#record.slots) !== 0) await this.#endOldReaders();
@@ -264,6 +266,14 @@ export class SlotCopier {
     await this.#local.access.drop(name);
     return true;
   }
+}
+
+/**
+ * True if this node's database is about to become the cluster's first primary. It was a primary before, so it has replayed
+ * only its own WAL, and any slots in it are originals.
+ */
+function isFounding({ members, origin, generation, slots }: ControlState, selfId: NodeId): boolean {
+  return members[0]?.id === selfId && origin === undefined && generation === undefined && slots === undefined;
 }
 
 // Renames a logical slot that a user created on a standby under the name of one of the primary's. After a promotion, the consumer

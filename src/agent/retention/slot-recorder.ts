@@ -97,10 +97,12 @@ export class SlotRecorder {
       return [{ ...sample, token: since, ...(mapping && { mapping: mapping.name }) }];
     });
     const declared = state().config?.document.slots ?? {};
-    const lost = [...new Set([...previous.lost, ...all.map(({ name }) => name)])].filter(
-      (name) => declared[name]?.type === "logical" && slotNamed(usable, name) === undefined,
-    );
     const native = usable.filter(({ isNative }) => isNative).map(({ name }) => name);
+    // Include a slot that exists here but is not carried, because the next primary would not know of it otherwise.
+    const seen = [...previous.lost, ...previous.native, ...[...previous.slots, ...all].map(({ name }) => name)];
+    const lost = [...new Set(seen)].filter(
+      (name) => declared[name]?.type === "logical" && slotNamed(slots, name) === undefined && !native.includes(name),
+    );
     const record = { ...previous, slots, native, lost };
     const causeOf = (sample: SlotState) => guardProblem ?? whyUnrecordable(sample);
     const text = overdue

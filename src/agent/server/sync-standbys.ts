@@ -8,6 +8,7 @@ import type { NodeInput } from "../../control/failover/decisions.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { SyncList } from "../../control/state/durability.js";
 import type { Lsn } from "../../control/values/lsn.js";
+import { parseInheritedList } from "../../postgres/config/inherited-list.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import { formatSyncList, parseSyncList } from "../../postgres/replication/sync-standbys.js";
 import type { LocalServer } from "../../postgres/types.js";
@@ -22,6 +23,8 @@ export class SyncStandbys {
   readonly #server: Pick<LocalServer, "setSyncList" | "writeRecord" | "isFlushedBy">;
   readonly #clock: Clock;
   #list: SyncList | null = null;
+  /** Set if the members of `#list` were only added to an inherited list. */
+  #inheritedAcks: number | undefined;
   /** A WAL record written under `#list`, and whether the list's members have it. */
   #proof: { readonly lsn: Lsn; readonly done: boolean } | null = null;
   /** The previous observation, if it showed a different list. */
@@ -39,12 +42,16 @@ export class SyncStandbys {
   /** Returns the list and its proof as input for `decideNode`. */
   known({ durability }: ControlState, observation: ServerObservation | null): NodeInput["sync"] {
     if (this.#list !== null && this.#isReplaced(this.#list, observation)) this.#list = null;
-    if (this.#list !== null) return { list: this.#list, provenLsn: this.#proof?.done ? this.#proof.lsn : null };
+    const inheritedAcks =
+      this.#list === null ? parseInheritedList(observation?.synchronousStandbyNames ?? "")?.acks : this.#inheritedAcks;
+    const inherited = inheritedAcks === undefined ? {} : { inheritedAcks };
+    if (this.#list !== null)
+      return { list: this.#list, provenLsn: this.#proof?.done ? this.#proof.lsn : null, ...inherited };
     if (hasSet(durability)) return { list: null, provenLsn: null };
     // Report the list that the server has. It may be left from an earlier term as primary, or from the source of a
     // clone.
     const { synchronousStandbyNames: names, requiredStandbys: acks } = observation ?? {};
-    return { list: parseSyncList(names ?? "") ?? { members: [], acks: acks ?? 0 }, provenLsn: null };
+    return { list: parseSyncList(names ?? "") ?? { members: [], acks: acks ?? 0 }, provenLsn: null, ...inherited };
   }
 
   /**
@@ -56,7 +63,9 @@ export class SyncStandbys {
     const { requiredStandbys, synchronousStandbyNames } = observation;
     // If no acknowledgements are required, an operator's own list may be in effect.
     const matches =
-      requiredStandbys === list.acks && (list.acks === 0 || synchronousStandbyNames === formatSyncList(list));
+      this.#inheritedAcks === undefined
+        ? requiredStandbys === list.acks && (list.acks === 0 || synchronousStandbyNames === formatSyncList(list))
+        : parseInheritedList(synchronousStandbyNames ?? "") !== null;
     const hadMismatch = this.#mismatch !== null;
     this.#mismatch = matches ? null : observation;
     return hadMismatch && !matches;
@@ -67,7 +76,7 @@ export class SyncStandbys {
     this.#list = null;
     this.#proof = null;
     this.#mismatch = null;
-    await this.#server.setSyncList(list, deadlineMs, onProgress);
+    this.#inheritedAcks = await this.#server.setSyncList(list, deadlineMs, onProgress);
     this.#list = list;
   }
 

@@ -3,6 +3,7 @@ import { existsSync, lstatSync, rmSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { isSensitive } from "../../control/config/secrets.js";
 import { parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
+import { originalList, parseInheritedList } from "../../postgres/config/inherited-list.js";
 import { memoryFileName } from "../../postgres/config/memory-sizing.js";
 import { hbaCopyName } from "../../postgres/config/own-lines.js";
 import { parameterFileName, withoutMarkers } from "../../postgres/config/render.js";
@@ -74,6 +75,8 @@ function plainValue(name: string, value: string): string | null {
   if (name.startsWith("pg_replica.")) return null;
   if (name === "shared_preload_libraries" && namesLibrary(value))
     return formatLibraries(parseList(value).filter((library) => !namesLibrary(formatLibraries([library]))));
+  const inherited = name === "synchronous_standby_names" ? parseInheritedList(value) : null;
+  if (inherited !== null) return originalList(inherited);
   // Commits would wait forever for the members' names, and a standby would never get its slot.
   const namesMembers = /^(synchronous_standby_names|synchronized_standby_slots|primary_slot_name)$/.test(name);
   return namesMembers && /\bpg_replica_\d/.test(value) ? "" : value;

@@ -8,6 +8,7 @@ import { dirname, join, resolve } from "node:path";
 import { hidden, isSensitive } from "../../control/config/secrets.js";
 import { describeError } from "../../control/errors.js";
 import { describeConninfo } from "../../postgres/client/conninfo.js";
+import { type InheritedList, listToInherit } from "../../postgres/config/inherited-list.js";
 import {
   type Configured,
   checkedSettings,
@@ -36,6 +37,7 @@ import { CliError } from "../errors.js";
 import { confirm, type Terminal } from "../output/terminal.js";
 import { accessOnCommandLine, checkDormantRules } from "./adopt-access.js";
 import { checkAdvertisedRole, socketDsn } from "./adopt-role.js";
+import { describeInheritedList, findInheritedList, listSetting, writeInheritedList } from "./adopt-sync.js";
 import { describeSecret, makeSecret } from "./cluster-secret.js";
 import { deleteStateOfFormerMember, type StatePlace, stateDirectories } from "./delete-state.js";
 import { isStandby, requirePromotable } from "./first-node.js";
@@ -45,6 +47,8 @@ import { addReplicationRole, makeReplicationRole, planReplicationRole } from "./
 
 export interface Adoption {
   readonly settings: Readonly<Record<string, string>>;
+  /** The primary's synchronous standbys, for which commits keep waiting. */
+  readonly inherited: InheritedList | null;
   /** One line of description for each change. */
   readonly changes: readonly string[];
   readonly hba: { readonly file: string; readonly lines: readonly string[] };
@@ -165,6 +169,14 @@ async function planSettings(
     if (!values.get(name) || locations.get(name)?.includes("postgresql.auto.conf")) continue;
     needed.set(name, { name, value: "(set)", wanted: "", why: "pg_replica chooses the upstream server" });
   }
+  const inherited = bootstrap ? await findInheritedList(place, own) : null;
+  if (inherited !== null) {
+    needed.delete(listSetting);
+    delete own[listSetting];
+  } else if (!bootstrap && listToInherit(current[listSetting] ?? "") !== null) {
+    const why = "it would apply after a promotion, when pg_replica chooses the standbys";
+    needed.set(listSetting, { name: listSetting, value: current[listSetting] ?? "", wanted: "", why });
+  }
   const required = [...needed.values()].filter(({ name }) => !(name in own));
   const describe = ([name, value]: [string, string]) =>
     (current[name] ?? value) === value
@@ -172,7 +184,9 @@ async function planSettings(
       : `${name}: ${shownSetting(name, current[name])} -> ${shownSetting(name, value)}`;
   return {
     settings: { ...Object.fromEntries(required.map(({ name, wanted }) => [name, wanted])), ...own },
+    inherited,
     changes: [
+      ...(inherited === null ? [] : [describeInheritedList(inherited)]),
       ...required.map(
         ({ name, value, wanted, why }) => `${name}: ${shown(value)} -> ${shownSetting(name, wanted)} (${why})`,
       ),
@@ -220,7 +234,7 @@ async function planAdoption(
   const current = await currentSettings(place);
   requirePort(flags, current);
   requireSocketDirectory(flags.set.unix_socket_directories ?? current.unix_socket_directories ?? "", pgdata);
-  const { settings, changes } = await planSettings(flags, place, current, bootstrap);
+  const { settings, inherited, changes } = await planSettings(flags, place, current, bootstrap);
   const baseFiles = [configFileOf(place), join(pgdata, "postgresql.auto.conf")];
   for (const file of [...baseFiles, join(dirname(configFileOf(place)), "pg_replica.conf")])
     await requireWritableFile(file);
@@ -235,7 +249,7 @@ async function planAdoption(
     socketDirectory: parseList(current.unix_socket_directories ?? "")[0] ?? "",
   };
   const remarks = bootstrap ? await checkAdvertisedRole(flags, isRunning, local) : [];
-  remarks.push(...(await commandLineWarnings(place, settings)));
+  remarks.push(...(await commandLineWarnings(place, { ...settings, ...(inherited && { [listSetting]: "" }) })));
   // A standby has the roles of its primary.
   const role = bootstrap ? planReplicationRole(flags) : null;
   const secret = bootstrap ? describeSecret(flags) : null;
@@ -253,6 +267,7 @@ async function planAdoption(
   if (!flags.hasNoFormerClients) remarks.push(...(await checkDormantRules(place, ownSettings(flags, bootstrap))));
   return {
     settings,
+    inherited,
     changes,
     hba: { file: hbaFile, lines },
     place,
@@ -287,6 +302,7 @@ async function carryOut(
   await confirm(terminal, `adopt ${pgdata} as node ${nodeId}`, flags.yes === true);
   await adoption.makeWhatIsMissing();
   if (removals.length > 0) deleteStateOfFormerMember(statePlace(flags));
+  if (adoption.inherited !== null) writeInheritedList(place, adoption.inherited);
   writeNodeConfiguration(pgdata, adoption.settings, place.configFile);
   useOwnArchive(pgdata);
   ensureHbaLines(adoption.hba.file, adoption.hba.lines);

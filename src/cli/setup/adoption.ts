@@ -15,6 +15,7 @@ import { dataMajor } from "../../postgres/formats/versions.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { CliError } from "../errors.js";
 import { accessOnCommandLine, checkDormantRules, readPresentSettings } from "../node/adopt-access.js";
+import { describeInheritedList, findInheritedList, listSetting } from "../node/adopt-sync.js";
 import { requirePromotable, restoreHint } from "../node/first-node.js";
 import { holdsServer, serverMajor } from "../node/preconditions.js";
 import { debianClusters, debianFile } from "./debian.js";
@@ -111,10 +112,12 @@ export async function describeChangedSettings(plan: Plan): Promise<string[]> {
   for (const name of checkedSettings) current[name] ??= await readOwnSetting({ ...plan, name });
   const present = await readPresentSettings(plan);
   const lists = revocationSettings.filter((name) => present.get(name) && !(name in plan.set));
+  const inherited = plan.role === "first" ? await findInheritedList(plan, plan.set) : null;
   return [
-    ...checkServerSettings({ ...current, ...accessOnCommandLine(plan.pgdata), ...plan.set }).map(
-      ({ name, wanted }) => `${name} = '${wanted}'`,
-    ),
+    ...checkServerSettings({ ...current, ...accessOnCommandLine(plan.pgdata), ...plan.set })
+      .filter(({ name }) => name !== listSetting || inherited === null)
+      .map(({ name, wanted }) => `${name} = '${wanted}'`),
+    ...(inherited === null ? [] : [describeInheritedList(inherited)]),
     "wal_keep_size of at least 512MB",
     "ssl = on, with this node's certificate; only the cluster's CA is trusted for clients' certificates",
     ...lists.map((name) => `${name} stays, unless the certificates that it concerns are no longer accepted`),

@@ -148,6 +148,8 @@ export interface NodeInput {
      * The list that the checkpointer and every walsender have acknowledged; null if none is set or it is not yet known.
      */
     readonly list: SyncList | null;
+    /** Present while the server has a list from before its adoption: how many standbys that list waits for. */
+    readonly inheritedAcks?: number;
     /**
      * The position of a record written after `list` took effect and flushed by `list.acks` of its members (locally, for
      * an empty list). It is null until then, and is reset whenever the list is set.

@@ -45,6 +45,7 @@ import {
   sharesPromotion,
 } from "./lineage/lineage.js";
 import { claimLoss } from "./lineage/loss.js";
+import { quorumPolicy } from "./quorum/sync-set.js";
 import { judgeStandby, stuckMs } from "./repair.js";
 import { takingWal } from "./wal-handover.js";
 
@@ -225,7 +226,7 @@ function asHolder(input: NodeInput, token: Token): NodeAction {
   // Likewise, take the steps of quorum mode only once the server has this token's lease, because they may take a long
   // time.
   if (list !== null && tokensEqual(lease.token, token)) return asPrimary(input, token, list);
-  const leftover = list === null ? leftoverList(input.sync, token) : null;
+  const leftover = list === null ? leftoverList(input.sync, token, state.durability.isChosen === true) : null;
   if (leftover !== null) return leftover;
   const isOpen = lease.open && tokensEqual(lease.token, token);
   if (state.phase.kind === "steady" && isOpen) return server.markerToken === null ? marking(state, token) : none("");
@@ -251,6 +252,8 @@ function asPrimary({ state, server, lease, sync }: NodeInput, token: Token, list
     const text = list.acks === 0 ? "commits wait for no standby" : `commits wait for ${list.acks} of ${names}`;
     return { type: "setSyncList", token, list, text };
   }
+  // Under an inherited list, a non-member can confirm a commit. That is safe only while elections rely on no standby.
+  if (sync.inheritedAcks !== undefined && state.durability.acks > 0) return endingInherited(token, list);
   const { timeline = null, forkLsn = null } = promotion ?? {};
   if (timeline === null || forkLsn === null || !tokensEqual(server.markerToken, token)) {
     return marking(state, token);
@@ -262,6 +265,11 @@ function asPrimary({ state, server, lease, sync }: NodeInput, token: Token, list
     return { type: "proveSyncList", token, list, text: "waiting until the synchronous standbys have caught up" };
   }
   if (!isOpen) return { type: "open", token, timeline, forkLsn, text: `opening this server under token ${named}` };
+  if (sync.inheritedAcks !== undefined && list.acks > 0) {
+    // The members have caught up. Replace the list if they make as many copies, or as many as the operator now asks for.
+    const needed = Math.min(sync.inheritedAcks, quorumPolicy(state)?.acks ?? sync.inheritedAcks);
+    return list.acks >= needed ? endingInherited(token, list) : none("");
+  }
   return {
     type: "settle",
     token,
@@ -269,6 +277,11 @@ function asPrimary({ state, server, lease, sync }: NodeInput, token: Token, list
     lsn: sync.provenLsn,
     text: "the new list of synchronous standbys is in force",
   };
+}
+
+function endingInherited(token: Token, list: SyncList): NodeAction {
+  const text = "replacing the synchronous_standby_names from before the adoption";
+  return { type: "setSyncList", token, list: { ...list, endsInherited: true }, text };
 }
 
 function marking(state: ControlState, token: Token): NodeAction {
@@ -284,8 +297,12 @@ function listOf({ state, selfId }: NodeInput): SyncList | null {
   return hasSet(state.durability) ? wantedList(state.durability, selfId) : null;
 }
 
-/** Removes the synchronous list, but only after quorum mode has ended in the log. */
-function leftoverList(sync: NodeInput["sync"], token: Token): NodeAction | null {
+/**
+ * Removes the synchronous list, but only after quorum mode has ended in the log.
+ * @param endsInherited false to keep an inherited list, as a new cluster's primary must until quorum mode begins
+ */
+function leftoverList(sync: NodeInput["sync"], token: Token, endsInherited: boolean): NodeAction | null {
+  if (endsInherited && sync.inheritedAcks !== undefined) return endingInherited(token, { members: [], acks: 0 });
   if (sync.list === null || sync.list.acks === 0) return null;
   const text = "commits on this server no longer wait for a standby";
   return { type: "setSyncList", token, list: { members: [], acks: 0 }, text };
@@ -428,7 +445,8 @@ function whileRejectingConnections(input: NodeInput, token: Token, primary: Memb
 function preparedList({ state, selfId, sync, caughtUp }: NodeInput, token: Token): NodeAction | null {
   const { durability } = state;
   if (state.phase.kind !== "steady" || !caughtUp) return null;
-  if (!hasSet(durability)) return leftoverList(sync, token);
+  // A clone has its source's inherited list, which must not return at a later promotion.
+  if (!hasSet(durability) || sync.inheritedAcks !== undefined) return leftoverList(sync, token, true);
   const { members } = durability.target ?? durability;
   if (!members.includes(selfId)) return null;
   const list = wantedList(durability, selfId);

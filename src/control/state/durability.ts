@@ -20,6 +20,8 @@ export interface SyncList {
   readonly members: readonly NodeId[];
   /** Zero means that there is no list. */
   readonly acks: number;
+  /** True to replace a list that an adopted primary has inherited. Otherwise the members are only added to that list. */
+  readonly endsInherited?: true;
 }
 
 /**

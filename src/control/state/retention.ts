@@ -50,7 +50,7 @@ export const slotRecordSchema = s.object({
   slots: s.list(recordedSlotSchema),
   /** The failover slots that PostgreSQL 17 and later synchronize by themselves. */
   native: s.list(slotName),
-  /** Declared logical slots that were lost. Creating them again would hide the gap from their consumers. */
+  /** Declared logical slots that have existed, and are not carried. Creating them again would hide the gap from their consumers. */
   lost: s.list(slotName),
   /** True if no recorded slot can have lost catalog rows. Otherwise, each node searches the WAL for their removal. */
   isChecked: s.optional(v.boolean()),

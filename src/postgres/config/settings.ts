@@ -123,7 +123,7 @@ export function checkServerSettings(settings: Readonly<Record<string, string>>):
     complain("shared_preload_libraries", withOwnLibrary(libraries), "the extension must be loaded at server start");
   }
   // Standbys get new names when they join, so a list left by another manager would eventually block all commits.
-  if (!/^\s*$|\*|\bpg_replica_\d/.test(value("synchronous_standby_names"))) {
+  if (!/^\s*$|\*|\bpg_replica_(\d|adopted)/.test(value("synchronous_standby_names"))) {
     const why = "no member uses these names, so commits would wait forever; see pg_replica.synchronous";
     complain("synchronous_standby_names", "", why);
   }

@@ -12,6 +12,7 @@ import { compareLsn } from "../../control/values/lsn.js";
 import { CheckpointerWatch } from "../access/checkpointer.js";
 import type { ServerAccess, SettingChanges, WalSender } from "../access/types.js";
 import { generationSetting, type ServerContext } from "../config/configure.js";
+import { formatInheritedList, parseInheritedList } from "../config/inherited-list.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
 import { isSlotOf, memberName } from "./slots.js";
@@ -51,23 +52,27 @@ export class SyncListSetter {
   }
 
   /** `LocalServer.setSyncList` */
-  async set(list: SyncList, deadlineMs: number, onProgress?: () => void): Promise<void> {
+  async set(list: SyncList, deadlineMs: number, onProgress?: () => void): Promise<number | undefined> {
     const { access, configurator } = this.#context;
     const deadline = new Deadline(deadlineMs);
-    const text = formatSyncList(list);
     const { requiredStandbys, synchronousStandbyNames, reloadGeneration } = (await access.status()).settings;
+    const inherited = list.endsInherited ? null : parseInheritedList(synchronousStandbyNames);
+    const text =
+      inherited === null ? formatSyncList(list) : formatInheritedList(inherited, list.members.map(memberName));
+    // The cluster promises nothing while non-members can confirm a commit.
+    const acks = inherited === null ? list.acks : 0;
     const reload = async (changes: SettingChanges = {}) => {
       const generation = configurator.nextGeneration(reloadGeneration);
       await configurator.apply({ ...changes, ...generationSetting(generation) });
       return generation;
     };
-    if (this.#awaited?.text !== text || synchronousStandbyNames !== text || requiredStandbys !== list.acks) {
+    if (this.#awaited?.text !== text || synchronousStandbyNames !== text || requiredStandbys !== acks) {
       this.#awaited = null;
       // An empty list removes our value, so that one in postgresql.conf applies again.
       const names = { synchronous_standby_names: text === "" ? null : text };
-      const required = { "pg_replica.required_standbys": String(list.acks) };
+      const required = { "pg_replica.required_standbys": String(acks) };
       // Order the two changes so that a reload between them never makes sessions require more standbys than are listed.
-      const changes = list.acks < requiredStandbys ? { ...required, ...names } : { ...names, ...required };
+      const changes = acks < requiredStandbys ? { ...required, ...names } : { ...names, ...required };
       this.#awaited = { text, generation: await reload(changes), isSecond: false };
     }
     for (let retry = new Deadline(timeoutMs); ; await sleep(pollMs)) {
@@ -85,6 +90,7 @@ export class SyncListSetter {
     }
     this.#awaited = null;
     if (text !== "") await requireInForce(access, text, deadline);
+    return inherited?.acks;
   }
 }
 

@@ -15,13 +15,14 @@ import {
 } from "node:fs";
 import { appendFile } from "node:fs/promises";
 import { join } from "node:path";
-import { after, test } from "node:test";
+import { after, type TestContext, test } from "node:test";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { createCluster } from "../../harness/cluster.js";
 import { own, runTool } from "../../harness/installation.js";
 import { failoverTimeoutMs } from "../../harness/scenario.js";
 import { findPlace, Server } from "../../harness/server.js";
-import { waitForText } from "../../harness/wait.js";
+import { waitFor, waitForText } from "../../harness/wait.js";
+import { belongingsSettings, createBelongings } from "../../support/belongings.js";
 import { ask, expectIdentical } from "../../support/checks.js";
 import { command } from "../../support/commands.js";
 import { plainServer } from "../../support/plain-server.js";
@@ -63,7 +64,6 @@ async function plainServers(cluster: DemoCluster, a: DemoNode, b: DemoNode): Pro
   await appendFile(cluster.passfile, `*:*:*:weak:${cluster.password}\n`);
   const source = `host=127.0.0.1 port=${a.port} user=${cluster.user} passfile=${cluster.passfile}`;
   await (await plainServer(b).initFromBackup({ dsn: source }, ["-R"], listening(cluster))).start();
-  // A previous failover manager would leave this setting behind.
   primary.configure({ synchronous_standby_names: "walreceiver" });
 }
 
@@ -116,7 +116,7 @@ test("a running database and its standby are adopted in place, and only after co
   assert.match(dry.text, /as node a makes these changes:/);
   assert.match(dry.text, /listen_addresses: localhost -> 127\.0\.0\.1/);
   assert.match(dry.text, /shared_preload_libraries: \(empty\) -> pg_replica \(the extension must be loaded/);
-  assert.match(dry.text, /synchronous_standby_names: walreceiver -> \(empty\) \(no member uses these names/);
+  assert.match(dry.text, /synchronous_standby_names: commits keep waiting for FIRST 1 \(walreceiver\)/);
   assert.match(dry.text, /wal_log_hints: off -> on \(pg_rewind requires it or data checksums\)/);
   assert.match(dry.text, /pg_hba\.conf: \+ host replication "postgres" 127\.0\.0\.1\/32 scram-sha-256/);
   assert.doesNotMatch(dry.text, /wal_level|max_wal_senders|port:/);
@@ -191,6 +191,7 @@ test("a running database and its standby are adopted in place, and only after co
   assert.deepEqual(streaming, [{ role }]);
 
   // A removed node can be adopted again, with a new identity.
+  await cluster.run(["config", "unset", "quorum.strict", "--yes", "--socket", a.socketPath]);
   await cluster.run(["remove", "b", "--yes", "--socket", a.socketPath]);
   await b.stopService();
   const back = await pgReplica(cluster, "join", ...cluster.nodeArguments(b), ...from, "--yes");
@@ -226,6 +227,99 @@ test("join does not adopt another database or a copy that is not a standby", asy
   assert.equal(own.code, 2, own.text);
   assert.match(own.text, /is not a standby, so joining could discard its transactions/);
   assert.equal(existsSync(join(copy, "pg_replica.conf")), true, "the primary's own");
+});
+
+async function value(cluster: DemoCluster, name: string, statement: string): Promise<string> {
+  const [row = {}] = (await ask<Record<string, unknown>>(cluster, name, statement)) ?? [];
+  return String(Object.values(row)[0]);
+}
+
+/** Starts a primary whose commits wait for `list`, and standbys that stream under their own names. */
+async function synchronousServers(t: TestContext, names: string[], list: string): Promise<DemoCluster> {
+  const cluster = await createCluster({ names, failoverTimeoutMs });
+  t.after(() => cluster.destroy());
+  const a = cluster.node("a");
+  const primary = await initdb(a);
+  const archive = join(cluster.directory, "archive");
+  mkdirSync(archive);
+  own(archive);
+  primary.configure({ ...belongingsSettings, archive_mode: "on", archive_command: `cp %p ${archive}/%f` });
+  await primary.start();
+  for (const name of names.slice(1)) {
+    const dsn = `host=127.0.0.1 port=${a.port} user=${cluster.user} passfile=${cluster.passfile} application_name=${name}`;
+    await (await plainServer(cluster.node(name)).initFromBackup({ dsn }, ["-R"], listening(cluster))).start();
+  }
+  primary.configure({ synchronous_standby_names: list });
+  await value(cluster, "a", "SELECT pg_reload_conf()");
+  return cluster;
+}
+
+/** Runs `init` or `join`, and replaces the plain server. */
+async function adopt(cluster: DemoCluster, name: string): Promise<void> {
+  const node = cluster.node(name);
+  await plainServer(node).stop();
+  const how = name === "a" ? ["init"] : ["join", "--from", `127.0.0.1:${cluster.node("a").raftPort}`];
+  const { code, text } = await pgReplica(cluster, ...how, ...cluster.nodeArguments(node), "--yes");
+  assert.equal(code, 0, text);
+  node.startHost();
+  await cluster.waitForPrimary(["a"]);
+}
+
+function waitForValue(cluster: DemoCluster, name: string, statement: string, wanted: string): Promise<unknown> {
+  return waitFor(`${wanted} from ${statement}`, async () => (await value(cluster, name, statement)) === wanted, 60_000);
+}
+
+const showList = "SHOW synchronous_standby_names";
+const waitingCommits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE 'CREATE%'";
+
+test("slots, subscriptions, prepared transactions, the archive and three copies of each commit survive", async (t) => {
+  const cluster = await synchronousServers(t, ["a", "b", "c"], "2 (b, c)");
+  const on = (name: string) => (statement: string) => value(cluster, name, statement);
+  const expectBelongings = await createBelongings(on("a"));
+  await adopt(cluster, "a");
+  await expectBelongings(on("a"));
+  await on("a")("CREATE TABLE confirmed_by_strangers ()");
+  const segment = await on("a")("SELECT pg_walfile_name(pg_switch_wal())");
+  await waitFor("the archived segment", () => existsSync(join(cluster.directory, "archive", segment)));
+
+  // One member and one stranger confirm together. The member alone is not enough, and no election relies on it.
+  await adopt(cluster, "b");
+  await waitForValue(cluster, "a", showList, "FIRST 2 (b, c, pg_replica_adopted, pg_replica_2)");
+  await on("a")("CREATE TABLE confirmed_by_both ()");
+  await plainServer(cluster.node("c")).stop();
+  const commit = on("a")("CREATE TABLE confirmed_by_members ()");
+  await waitForValue(cluster, "a", waitingCommits, "1");
+  const socket = ["--socket", cluster.node("a").socketPath];
+  assert.match((await pgReplica(cluster, "doctor", ...socket)).text, /still wait for 2 of b, c/);
+  assert.doesNotMatch((await pgReplica(cluster, "history", ...socket)).text, /Commits wait for 1/);
+  await plainServer(cluster.node("c")).start();
+  await commit;
+
+  await adopt(cluster, "c");
+  await waitForValue(cluster, "a", showList, "ANY 2 (pg_replica_2, pg_replica_3)");
+  await cluster.waitForHealthy();
+  await waitForValue(
+    cluster,
+    "b",
+    "SELECT count(*) FROM pg_replication_slots WHERE slot_name IN ('feed', 'receiver')",
+    "2",
+  );
+  await cluster.run(["switchover", "--candidate", "b", "--yes", ...socket]);
+  await cluster.waitForPrimary(["b"]);
+  await expectBelongings(on("b"));
+});
+
+test("an adopted primary whose synchronous standby is gone waits, until the operator leaves quorum mode", async (t) => {
+  const cluster = await synchronousServers(t, ["a"], "gone");
+  await adopt(cluster, "a");
+  const commit = value(cluster, "a", "CREATE TABLE unconfirmed ()").catch(() => undefined);
+  await waitForValue(cluster, "a", waitingCommits, "1");
+  const socket = ["--socket", cluster.node("a").socketPath];
+  assert.match((await pgReplica(cluster, "doctor", ...socket)).text, /config set pg_replica\.synchronous=async/);
+  await cluster.run(["config", "set", "pg_replica.synchronous=async", "--yes", ...socket]);
+  await waitForValue(cluster, "a", showList, "");
+  await commit;
+  await value(cluster, "a", "CREATE TABLE alone ()");
 });
 
 /** Moves the configuration files to their own directory, as on Debian. @returns the path of postgresql.conf */

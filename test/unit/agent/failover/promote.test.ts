@@ -67,7 +67,7 @@ class Candidate extends ScriptedNode {
     const server = {
       setSyncList: (_list: SyncList, _deadlineMs: number, onProgress?: () => void) => {
         this.advance = onProgress;
-        return this.step("list");
+        return this.step("list").then(() => undefined);
       },
       writeMarker: () => this.step("marker"),
       promote: async (

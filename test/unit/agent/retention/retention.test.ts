@@ -181,6 +181,18 @@ test("a declared slot is created once, and not again after it was invalidated", 
   assert.deepEqual([model.b.retention.findings, model.cluster.state.slots?.lost], [[], []]);
 });
 
+test("a declared logical slot that has disappeared from the primary is not created again", async () => {
+  const model = await withSlot();
+  const slots = { cdc: { type: "logical", database: "app", plugin: "pgoutput" } } as const;
+  model.cluster.apply({ type: "configure", base: 0, document: { slots }, summary: "" });
+  await model.synchronize();
+  model.a.slots.delete("cdc");
+  await model.synchronize().then(settle);
+  await model.synchronize().then(settle);
+  assert(!model.a.slots.has("cdc"));
+  assert.match(model.a.retention.findings[0]?.problem ?? "", /"cdc" was lost/);
+});
+
 test("while a member is too old, the primary warns and retains no catalog rows", async () => {
   const { a } = await withSlot((model) => Object.assign(model, { submit: () => refusal("old-member", "upgrade c") }));
   assert.deepEqual([...a.slots.keys()], ["cdc"]);

@@ -109,6 +109,34 @@ test("F2: in a set change the primary sets the target's list, proves it, and set
   is(act({ sync: { list: target, provenLsn: "0/300" } }), "none");
 });
 
+test("an inherited list is replaced once the members make as many copies, and no set is settled under it", () => {
+  const cluster = quorumCluster(["a", "b", "c"], 0, [1]);
+  const token = cluster.first;
+  const act = (members: number[], acks: number, inheritedAcks: number, provenLsn: string | null = "0/300") =>
+    decideNode(
+      primary(cluster.state, token, {
+        selfId: 1,
+        lease: { token, live: true, open: true },
+        server: { markerToken: token },
+        sync: { list: { members, acks }, provenLsn, inheritedAcks },
+      }),
+    );
+  is(act([], 0, 1), "none");
+  beginSet(cluster, [1, 2], 1);
+  const ending = { members: [2], acks: 1, endsInherited: true };
+  assert.deepEqual(is(act([], 0, 1), "setSyncList").list, { members: [2], acks: 1 });
+  is(act([2], 1, 1, null), "proveSyncList");
+  assert.deepEqual(is(act([2], 1, 1), "setSyncList").list, ending);
+  is(act([2], 1, 2), "none");
+  const configure = (base: number, acks: number) =>
+    cluster.apply({ type: "configure", base, document: { quorum: { acks } }, summary: "" });
+  configure(0, 1);
+  assert.deepEqual(is(act([2], 1, 2), "setSyncList").list, ending, "the operator asks for fewer copies");
+  configure(1, 2);
+  settleSet(cluster, "0/300");
+  assert.deepEqual(is(act([2], 1, 2, null), "setSyncList").list, ending, "elections rely on the members");
+});
+
 test("a promoted node uses the target's list of a change that is under way, and opens before it settles", () => {
   const cluster = quorumCluster();
   beginSet(cluster, [1, 2], 1);
