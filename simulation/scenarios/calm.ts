@@ -26,6 +26,7 @@ const servers: Partial<ClusterKnobs> = {
   quorum: false,
   wasForced: false,
   adoptsFirstNode: false,
+  inheritsList: false,
   changesMode: false,
   changesConfig: false,
   drains: false,

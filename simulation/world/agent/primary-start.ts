@@ -32,7 +32,7 @@ export class PrimaryStart {
     if (host.id === 1 && host.life === 0 && host.cluster.knobs.adoptsFirstNode) {
       host.stateFiles.set(adoptionFile, toLsn(host.flushed));
       this.hasTicket = true;
-      if (host.cluster.knobs.quorum) host.inheritedList = { method: "ANY", acks: 1, names: "other" };
+      if (host.cluster.knobs.inheritsList) host.inheritedList = { method: "ANY", acks: 1, names: "other" };
     } else if (!host.machine.running) this.#maybeRollBack();
   }
 
