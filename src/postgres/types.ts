@@ -61,7 +61,7 @@ export interface LocalServer {
   /**
    * Makes commits wait for `list.acks` of `list.members`, and verifies that the checkpointer and every walsender have
    * read the list. An empty list removes one set by pg_replica. On a standby, the list applies after promotion.
-   * @returns how many standbys the inherited list waits for, if one remains in force (config/inherited-list.ts)
+   * @returns how many standbys the inherited list waits for, if one remains in force (inherited-list.ts)
    * @throws ServerError naming the processes that have not read it by `deadlineMs`; the setting remains, and the next
    *   call with this list continues the wait
    * @param onProgress called while that wait lasts and the checkpointer advances

@@ -1,8 +1,8 @@
 /** `LocalServer` on the server model. Markers are read by the real `MarkerReader`. */
 
+import { formatInheritedList } from "../../../src/control/durability/inherited-list.js";
 import type { Lsn } from "../../../src/control/values/lsn.js";
 import { compareTokens, formatToken } from "../../../src/control/values/token.js";
-import { formatInheritedList } from "../../../src/postgres/config/inherited-list.js";
 import type { DisabledLine } from "../../../src/postgres/config/rejected-lines.js";
 import { rejectingState, ServerError } from "../../../src/postgres/errors.js";
 import type { ServerObservation } from "../../../src/postgres/observation.js";

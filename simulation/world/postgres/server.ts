@@ -1,9 +1,9 @@
 /** A model of PostgreSQL with the extension: WAL, recovery, promotion, the fence, orphaned backends and restarts. */
 
+import type { InheritedList } from "../../../src/control/durability/inherited-list.js";
 import type { SyncList } from "../../../src/control/state/durability.js";
 import type { Token } from "../../../src/control/values/token.js";
 import { compareTokens, tokensEqual } from "../../../src/control/values/token.js";
-import type { InheritedList } from "../../../src/postgres/config/inherited-list.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import type { Stall } from "../conditions/agent-knobs.js";
 import { foreverMs } from "../conditions/knobs.js";

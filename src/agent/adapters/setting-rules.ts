@@ -1,11 +1,11 @@
 /** The rules for a node's settings. `config check` and the readiness checks behind `doctor` both apply them. */
 
 import { resolve } from "node:path";
+import { parseInheritedList } from "../../control/durability/inherited-list.js";
 import { describeError } from "../../control/errors.js";
 import { bySeverity, type Finding } from "../../control/values/findings.js";
 import { parseDurationMs } from "../../control/values/quantity.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
-import { parseInheritedList } from "../../postgres/config/inherited-list.js";
 import { checkServerSettings } from "../../postgres/config/settings.js";
 import { parseBoolean, parseInteger, parseList } from "../../postgres/config/start-settings.js";
 import { isLoopback, nameProblem, type Peer, parsePeers } from "../../transport/addresses.js";

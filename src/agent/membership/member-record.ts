@@ -3,6 +3,7 @@
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { declaredSettings } from "../../control/config/parameters.js";
 import { protocolChange, protocols } from "../../control/consensus/protocol.js";
+import { parseInheritedList } from "../../control/durability/inherited-list.js";
 import { modeDisagreement, objectorsOf, wantedMode } from "../../control/durability/mode.js";
 import { isDelayedStandby } from "../../control/membership/delay.js";
 import type { CommandBody } from "../../control/state/entries.js";
@@ -10,7 +11,6 @@ import type { Member } from "../../control/state/member.js";
 import { currentHolder } from "../../control/state/queries.js";
 import { type Tags, tagsSchema } from "../../control/state/tags.js";
 import { parse } from "../../control/values/schema.js";
-import { parseInheritedList } from "../../postgres/config/inherited-list.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import type { Transport } from "../../transport/types.js";
 import type { ChangedSettings } from "../config/changed-settings.js";

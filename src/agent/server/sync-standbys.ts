@@ -3,12 +3,12 @@
  * persisted.
  */
 
+import { parseInheritedList } from "../../control/durability/inherited-list.js";
 import { hasSet, sameSet } from "../../control/durability/rules.js";
 import type { NodeInput } from "../../control/failover/decisions.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { SyncList } from "../../control/state/durability.js";
 import type { Lsn } from "../../control/values/lsn.js";
-import { parseInheritedList } from "../../postgres/config/inherited-list.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import { formatSyncList, parseSyncList } from "../../postgres/replication/sync-standbys.js";
 import type { LocalServer } from "../../postgres/types.js";

@@ -2,8 +2,8 @@
 import { existsSync, lstatSync, rmSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { isSensitive } from "../../control/config/secrets.js";
+import { originalList, parseInheritedList } from "../../control/durability/inherited-list.js";
 import { parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
-import { originalList, parseInheritedList } from "../../postgres/config/inherited-list.js";
 import { memoryFileName } from "../../postgres/config/memory-sizing.js";
 import { hbaCopyName } from "../../postgres/config/own-lines.js";
 import { parameterFileName, withoutMarkers } from "../../postgres/config/render.js";

@@ -5,7 +5,7 @@ import {
   type InheritedList,
   listToInherit,
   originalList,
-} from "../../postgres/config/inherited-list.js";
+} from "../../control/durability/inherited-list.js";
 import { type Configured, writeIncludedSettings } from "../../postgres/config/settings.js";
 import { changeSettingsFile } from "../../postgres/formats/config-file.js";
 import { readPresentSettings } from "./adopt-access.js";

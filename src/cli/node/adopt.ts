@@ -6,9 +6,9 @@
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { hidden, isSensitive } from "../../control/config/secrets.js";
+import { type InheritedList, listToInherit } from "../../control/durability/inherited-list.js";
 import { describeError } from "../../control/errors.js";
 import { describeConninfo } from "../../postgres/client/conninfo.js";
-import { type InheritedList, listToInherit } from "../../postgres/config/inherited-list.js";
 import {
   type Configured,
   checkedSettings,

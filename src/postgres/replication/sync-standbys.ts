@@ -6,13 +6,13 @@
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
+import { formatInheritedList, parseInheritedList } from "../../control/durability/inherited-list.js";
 import type { SyncList } from "../../control/state/durability.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import { CheckpointerWatch } from "../access/checkpointer.js";
 import type { ServerAccess, SettingChanges, WalSender } from "../access/types.js";
 import { generationSetting, type ServerContext } from "../config/configure.js";
-import { formatInheritedList, parseInheritedList } from "../config/inherited-list.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
 import { isSlotOf, memberName } from "./slots.js";

@@ -5,7 +5,7 @@ import {
   listToInherit,
   originalList,
   parseInheritedList,
-} from "../../../../src/postgres/config/inherited-list.js";
+} from "../../../../src/control/durability/inherited-list.js";
 
 test("each form of synchronous_standby_names keeps its meaning, also when the adoption is repeated", () => {
   for (const [text, meaning] of [
