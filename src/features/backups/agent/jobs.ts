@@ -29,13 +29,13 @@ export class BackupJobs {
   percent: number | undefined;
   readonly #context: JobContext;
   readonly #access: BackupAccess;
-  readonly #onBackup: (result: JobResult) => void;
+  readonly #onBackup: () => void;
   #running: { readonly job: Job; readonly token: Token | null; readonly stop: AbortController } | null = null;
   #isProposing = false;
   #absentSinceMs: number | null = null;
 
   /** @param onBackup called when the cluster has accepted a backup of this node */
-  constructor(context: JobContext, access: BackupAccess, onBackup: (result: JobResult) => void) {
+  constructor(context: JobContext, access: BackupAccess, onBackup: () => void) {
     this.#context = context;
     this.#access = access;
     this.#onBackup = onBackup;
@@ -123,7 +123,7 @@ export class BackupJobs {
         log.info(`finished the ${describeJob(job.kind === "verify" ? job.kind : result.kind)} ${result.label}`);
         if (job.kind === "verify") return;
         for (const line of result.text.split("\n").filter(Boolean)) log.warning(`backup ${result.label}: ${line}`);
-        this.#onBackup(result);
+        this.#onBackup();
       }
     } catch (error) {
       // A failover or restart can break the job before this node learns of it. The job is then left for another attempt.

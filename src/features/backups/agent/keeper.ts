@@ -114,8 +114,9 @@ export class BackupKeeper {
     const isRecorded = this.#isSearching && backups.job !== undefined && !this.#visit?.stop.signal.aborted;
     if ((this.#visit !== null && !isRecorded) || backups.version !== this.#installedVersion || this.#archiver === null)
       return;
-    this.#jobs ??= new BackupJobs({ ...this.#context, ownToken: () => this.#ownToken() }, access, (result) => {
-      this.#isExpiryDue ||= result.kind === "full";
+    this.#jobs ??= new BackupJobs({ ...this.#context, ownToken: () => this.#ownToken() }, access, () => {
+      // Also after an incremental backup, because retention by days does not end in step with the full backups.
+      this.#isExpiryDue = true;
       this.#visitAtMs = 0;
     });
     this.#jobs.poll(isOwnCommand(this.#archiver.command));
@@ -226,7 +227,7 @@ export class BackupKeeper {
     const record = (range: Range | null) =>
       submit({ type: "recordBackupRange", token, after: lastBackup?.label ?? "", range });
     const onRecorded = () => {
-      // A full backup that ends during the search makes an expiry due again.
+      // A backup that ends during the search makes an expiry due again.
       if (expires) this.#isExpiryDue = false;
       this.#isSearching = true;
     };

@@ -13,7 +13,7 @@ import { isAgentAlive } from "../../../control/diagnosis/outlook.js";
 import type { NodeView } from "../../../control/view/node-view.js";
 import type { ArchiveSettings, Survey } from "../agent/access.js";
 import { defaultArchiveTimeout } from "../state/kept-settings.js";
-import { defaultPolicy } from "../state/policy.js";
+import { defaultDays, defaultPolicy } from "../state/policy.js";
 import type { RepositorySettings } from "../state/repository.js";
 import {
   archiveCommand,
@@ -151,8 +151,10 @@ function fateOfBackups({ backups, foreign }: Survey, keep: string | undefined): 
     throw new CliError("has-archive", message, hint);
   }
   const spared = keep === undefined ? foreign : 0;
+  const limit =
+    keep === undefined ? `${defaultPolicy.keep} full backups and ${defaultDays.amount} days` : `backup.keep=${keep}`;
   return [
-    ...(backups.length > spared ? [`remove the backups there beyond backup.keep=${keep ?? defaultPolicy.keep}`] : []),
+    ...(backups.length > spared ? [`remove the backups there beyond ${limit}`] : []),
     ...(spared > 0 ? ["keep the backups that pg_replica did not take until you set backup.keep"] : []),
   ];
 }

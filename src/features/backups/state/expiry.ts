@@ -2,7 +2,7 @@
 import type { Millis } from "../../../raft/types.js";
 import { type BackupSet, backupsOn, type History, type RepositoryContents } from "./contents.js";
 import { restorableBackups } from "./listing.js";
-import type { Keep } from "./policy.js";
+import { defaultDays, type Keep } from "./policy.js";
 
 export interface Retention {
   readonly keep: Keep;
@@ -17,7 +17,7 @@ export interface Retention {
 export interface Expiry {
   /** Labels of full backups, oldest first. */
   readonly expired: readonly string[];
-  /** Those that stay only because pg_replica did not take them. */
+  /** Those beyond `keep` that never expire, because pg_replica did not take them. */
   readonly foreign: readonly string[];
 }
 
@@ -36,7 +36,8 @@ const fullOf = (label: string) => label.replace(/_.*/, "");
  * - Keeping 7 days, where A, B and C ended 15, 8 and 1 days ago, also removes only A. Restoring to 7 days ago needs B.
  *
  * In both cases, A stays if it is the last sound backup, is the last verified one, or is needed to undo a recent
- * restore or upgrade. It also stays if pg_replica did not take it and `keep` is only the default.
+ * restore or upgrade. While `keep` is only the default, A also stays if the last 7 days need it, or if pg_replica did
+ * not take it.
  */
 export function chooseExpiry(contents: RepositoryContents, retention: Retention, nowMs: Millis): Expiry | null {
   const { keep, isChosen, accepted, verified } = retention;
@@ -46,10 +47,13 @@ export function chooseExpiry(contents: RepositoryContents, retention: Retention,
   const restorable = restorableBackups(contents, "full");
   const counted = restorable.slice(0, restorable.findIndex(({ label }) => label === accepted) + 1);
   if (counted.length === 0) return null;
-  const oldestKept =
-    keep.unit === "days"
-      ? counted.findLast(({ stoppedAtMs }) => stoppedAtMs < nowMs - keep.amount * 86_400_000)
-      : counted.at(-keep.amount);
+  const beyond = ({ amount, unit }: Keep) => {
+    const oldestKept =
+      unit === "days"
+        ? counted.findLast(({ stoppedAtMs }) => stoppedAtMs < nowMs - amount * 86_400_000)
+        : counted.at(-amount);
+    return fulls.slice(0, oldestKept === undefined ? 0 : fulls.indexOf(oldestKept)).map(({ label }) => label);
+  };
 
   const isSound = ({ label }: BackupSet) => !databases.some(({ damaged }) => damaged?.includes(label));
   /** The last sound backup that is on all of these histories, or else the last one. */
@@ -62,11 +66,12 @@ export function chooseExpiry(contents: RepositoryContents, retention: Retention,
     return next !== undefined && nowMs - next.startedAtMs < undoMs ? [bestOn(left), bestOn(left, next)] : [];
   });
   const needed = [bestOn(), bestOn(...branches.slice(-1)), ...forUndoing, verified && fullOf(verified)];
-  const surplus = fulls
-    .slice(0, oldestKept === undefined ? 0 : fulls.indexOf(oldestKept))
-    .map(({ label }) => label)
-    .filter((label) => !needed.includes(label));
-  const isForeign = (full: string) =>
-    !isChosen && backups.some(({ label, job }) => job === null && fullOf(label) === full);
-  return { expired: surplus.filter((label) => !isForeign(label)), foreign: surplus.filter(isForeign) };
+  const surplus = beyond(keep).filter((label) => !needed.includes(label));
+  if (isChosen) return { expired: surplus, foreign: [] };
+  const isForeign = (full: string) => backups.some(({ label, job }) => job === null && fullOf(label) === full);
+  const old = beyond(defaultDays);
+  return {
+    expired: surplus.filter((label) => old.includes(label) && !isForeign(label)),
+    foreign: surplus.filter(isForeign),
+  };
 }

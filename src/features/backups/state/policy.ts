@@ -28,6 +28,9 @@ export const defaultPolicy = {
   keep: "2",
 } as const;
 
+/** While `keep` is not set, these days stay restorable too, however many backups are taken in them. */
+export const defaultDays: Keep = { amount: 7, unit: "days" };
+
 export const policySection: ConfigSection = {
   name: "backup",
   keys: Object.keys(policySchema.entries),

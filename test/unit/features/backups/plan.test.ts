@@ -155,6 +155,21 @@ test("the last sound backup and the last verified one do not expire", () => {
   assert.equal(expired(1, { verified: "second_incremental" }), "first,lost");
 });
 
+test("the default retention keeps seven days, however many backups are taken in them", () => {
+  const contents = repository();
+  for (const backup of contents.abandoned.database.backups) Object.assign(backup, { job: "own" });
+  const withoutRestore = {
+    ...contents,
+    branches: contents.branches.map((branch) => ({ ...branch, startedAtMs: -undoMs })),
+  };
+  const after = (hours: number, isChosen = false) => expired(2, { isChosen }, withoutRestore, hours * hourMs);
+  assert.deepEqual(
+    [after(24), after(7 * 24 + 3), after(7 * 24 + 8), after(1000)],
+    ["", "", "first,lost", "first,lost"],
+  );
+  assert.equal(after(24, true), "first,lost");
+});
+
 test("the default retention removes no backup that pg_replica did not take", () => {
   assert.equal(expired(1, { isChosen: false }), "");
 });
