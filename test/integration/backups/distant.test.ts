@@ -9,11 +9,13 @@ import { after, before, test } from "node:test";
 import { renderConfig } from "../../../src/features/backups/adapters/config-file.js";
 import { readSettings } from "../../../src/features/backups/cli/settings.js";
 import { chooseExpiry } from "../../../src/features/backups/state/expiry.js";
+import { listContents } from "../../../src/features/backups/state/listing.js";
 import { parseTarget } from "../../../src/features/backups/state/target.js";
-import { listingOf, readContents } from "../../../src/features/backups/tasks/contents.js";
+import { readContents } from "../../../src/features/backups/tasks/contents.js";
 import { failure, pgbackrest, versionFindings } from "../../../src/features/backups/tasks/pgbackrest.js";
 import { planRestore } from "../../../src/features/backups/tasks/plan-restore.js";
 import { makeRestoredCopy } from "../../../src/features/backups/tasks/restored-copy.js";
+import { askAndRemember } from "../../../src/features/backups/tasks/sync.js";
 import { account, bindir, major, osUser, runTool, temporaryDirectory } from "../../harness/installation.js";
 import { debianProgram } from "../../support/debian-programs.js";
 import { addOldSegments, nameOfSegment, oldSegmentPath } from "../../support/old-wal.js";
@@ -85,9 +87,13 @@ async function watch<T>(work: () => Promise<T>): Promise<{ result: T; listed: nu
 /** As the primary's visit does. Returns the position of the oldest backup from which every later time can be restored. */
 async function visit(nowMs = Date.now()): Promise<number> {
   const contents = await readContents(repository);
-  await contents.listings.recheck(6, nowMs);
-  const { backups, recoverable } = await listingOf(contents);
-  await contents.listings.save();
+  const history = contents.branches.at(-1) ?? assert.fail();
+  const { backups, recoverable } = await askAndRemember(
+    contents.listings,
+    history,
+    () => listContents(contents),
+    nowMs,
+  );
   return backups.findIndex(({ finished }) => finished === recoverable[0]?.from);
 }
 
@@ -108,7 +114,7 @@ test("the search for gaps lists each directory once, and later only the last", a
   assert.deepEqual((await watch(() => plan(older))).listed, [5]);
 });
 
-test("a segment that is removed after its listing is missed a day later, and found at once when it returns", async () => {
+test("a segment from before the newest backup that is removed is missed a day later, and found at once when it returns", async () => {
   rmSync(oldSegmentPath(archive, 1, 2 * 256 + 7));
   assert.equal(await visit(Date.now() + dayMs), 1);
   await assert.rejects(plan((await labels())[0]), /the archive has a gap at 2\/7000000/);
@@ -138,6 +144,15 @@ test("a restore survives the refusal of a connection that it opens beside its co
   await makeRestoredCopy(repository, chosen, options);
   assert(!existsSync(refuseOnce));
   assert.match(await runTool("pg_controldata", [directory], { LC_ALL: "C" }), /cluster state: +shut down\n/);
+});
+
+test("each visit lists the WAL since the newest backup, and notices a segment that was removed from it", async () => {
+  const last = (await readContents(repository)).databases[0]?.segments.last(1) ?? assert.fail();
+  addOldSegments(archive, 1, last + 1, 7 * 256 + 1);
+  assert.equal(await visit(), 0);
+  assert.deepEqual(await watch(visit), { result: 0, listed: [5, 6, 7] });
+  rmSync(oldSegmentPath(archive, 1, 6 * 256 + 7));
+  assert.deepEqual(await watch(visit), { result: -1, listed: [5, 6, 7] });
 });
 
 test("a server that closes new connections, and a connection that is lost, each get a hint", async (t) => {

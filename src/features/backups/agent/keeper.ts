@@ -183,6 +183,8 @@ export class BackupKeeper {
       const tookMs = clock.now() - startedAtMs;
       this.#recentUntilMs = clock.now() + (tookMs > slowVisitMs ? slowRestFactor * tookMs : recheckAfterMs);
       this.#pauseMs = null;
+      // The schedule runs only between visits, so it would starve if each took an hour.
+      if (tookMs >= visitEveryMs) this.#visitAtMs = clock.now() + pollIntervalMs;
     } catch (error) {
       const problem = `cannot use the backup repository: ${describeError(error)}`;
       const isObsolete = stop.signal.aborted || (token !== null && !tokensEqual(token, this.#ownToken()));

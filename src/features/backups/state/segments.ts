@@ -32,7 +32,7 @@ export class ListingNeeded extends Error {
 }
 
 const hex = (number: number) => number.toString(16).toUpperCase().padStart(8, "0");
-const timelineIn = (directory: string) => Number.parseInt(directory.slice(0, 8), 16);
+export const timelineIn = (directory: string) => Number.parseInt(directory.slice(0, 8), 16);
 
 /** Segments are given by their number, which is their position in the WAL divided by their size. */
 export class ArchivedSegments {

@@ -4,8 +4,10 @@
  * restore without a cluster, can then begin with those.
  */
 import * as v from "valibot";
+import { parseLsn } from "../../../control/values/lsn.js";
 import { isSftp, type Repository } from "../adapters/config-file.js";
-import { type Directories, type DirectoryListing, ListingNeeded } from "../state/segments.js";
+import type { BackupSet } from "../state/contents.js";
+import { type Directories, type DirectoryListing, ListingNeeded, timelineIn } from "../state/segments.js";
 import { type ArchivedFile, listArchive, readIfArchived, writeArchived } from "./archive-files.js";
 import type { DatabaseIdentity } from "./info.js";
 import type { RunOptions } from "./pgbackrest.js";
@@ -21,7 +23,7 @@ type Memory = v.InferOutput<typeof memorySchema>;
 
 /** How many directories are listed at once. OpenSSH drops connections at random once ten are logging in. */
 const parallelListings = 3;
-/** A remembered listing is due to be repeated at this age, so that a segment which was removed is noticed. */
+/** A listing of WAL from before the newest backup is due to be repeated at this age, so that a removed segment is noticed. */
 const recheckAfterMs = 86_400_000;
 
 /** A directory's name, with which the names of its files also begin. */
@@ -96,6 +98,22 @@ export class ArchiveListings {
   forget(): void {
     for (const directories of this.#archives.values())
       for (const [name, listing] of directories) if (listing?.isRemembered) directories.set(name, null);
+  }
+
+  /**
+   * Repeats every remembered listing of the WAL since `backup` began, without which the present state cannot be
+   * restored. That costs one round trip for each segment, which is far less than archiving it did.
+   * @throws BackupError
+   */
+  async recheckSince(archiveId: string, { timeline, startLsn }: BackupSet): Promise<void> {
+    const since = this.#listings().filter(
+      (one) =>
+        one.archiveId === archiveId &&
+        one.listing.isRemembered &&
+        timelineIn(one.directory) >= timeline &&
+        BigInt(`0x${one.directory.slice(8)}`) >= parseLsn(startLsn) >> 32n,
+    );
+    await this.#listAll(since.map(({ directory }) => [archiveId, directory]));
   }
 
   /** Repeats up to `count` listings that are due, the oldest first. @throws BackupError */

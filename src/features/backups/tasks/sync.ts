@@ -6,7 +6,7 @@ import { timelineName } from "../../../postgres/formats/wal-chain.js";
 import { timelinesInArchive } from "../../../postgres/wal/chosen-timeline.js";
 import { readHistory } from "../../../postgres/wal/timeline-history.js";
 import { type Repository, readConfig } from "../adapters/config-file.js";
-import type { StoredDatabase, WalDamage } from "../state/contents.js";
+import { backupsOn, type History, type StoredDatabase, type WalDamage } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";
 import { chooseExpiry, type Retention } from "../state/expiry.js";
 import { describeDamage, describeDoubt, rangeOf } from "../state/listing.js";
@@ -151,8 +151,9 @@ export async function syncRepository(
   const contents = await readContents(repository, { signal, clusterId: request.clusterId });
   const current = contents.databases.at(-1);
   if (current === undefined) return { range: null, findings: [] };
-  const { range, foreign } = await askAndRemember(contents.listings, () => ({
-    range: rangeOf({ database: current, timeline, forks }),
+  const own = { database: current, timeline, forks };
+  const { range, foreign } = await askAndRemember(contents.listings, own, () => ({
+    range: rangeOf(own),
     foreign: chooseExpiry(contents, request.retention, Date.now())?.foreign ?? [],
   }));
   return {
@@ -166,11 +167,19 @@ const rechecksPerVisit = 6;
 /** The first reading of a large archive saves its work at this many new listings, in case it is interrupted. */
 const listingsPerSave = 9;
 
-async function askAndRemember<T>(listings: ArchiveListings, question: () => T): Promise<T> {
+/** Answers `question` from present listings of the WAL since the newest backup of `history`, and saves the listings. */
+export async function askAndRemember<T>(
+  listings: ArchiveListings,
+  history: History,
+  question: () => T,
+  nowMs = Date.now(),
+): Promise<T> {
   // A repository that is full can still be restored from, so a failure here only costs time later.
   const save = () => listings.save().catch(() => undefined);
   listings.onListed = async () => (listings.unsaved >= listingsPerSave ? save() : undefined);
-  await listings.recheck(rechecksPerVisit, Date.now());
+  const newest = backupsOn(history).at(-1);
+  if (newest !== undefined) await listings.recheckSince(history.database.archiveId, newest);
+  await listings.recheck(rechecksPerVisit, nowMs);
   const answer = await listings.ask(question);
   await save();
   return answer;

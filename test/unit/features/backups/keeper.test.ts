@@ -35,6 +35,32 @@ test("each run of doctor reads a small repository, but a large one is left alone
   assert.deepEqual([await visitsUnderCron(1000), await visitsUnderCron(45_000)], [30, 2]);
 });
 
+test("visits that take more than an hour leave a pause between them, in which the schedule runs", async () => {
+  const clock = new SteppedClock();
+  const starts: number[] = [];
+  const keeper = new BackupKeeper({
+    clock,
+    state: () => ({ phase: { kind: "steady" }, history: [], backups: { repository: {}, version: 1, failures: [] } }),
+    readBarrier: { caughtUp: true },
+    lease: { token: null, open: false },
+    isServerUp: () => true,
+    backupAccess: {
+      install: async () => undefined,
+      archiver: async () => ({ command: "", archivedAtMs: null }),
+      async check() {
+        starts.push(clock.now());
+        await sleep(clock, 70 * 60_000);
+        return [];
+      },
+    },
+  } as unknown as KeeperContext);
+  for (let minute = 0; minute < 80; minute++) {
+    keeper.poll();
+    await clock.advance(60_000);
+  }
+  assert.deepEqual(starts, [0, 71 * 60_000]);
+});
+
 test("a requested backup waits until the timeline is on record, but not for the search for gaps", async () => {
   const clock = new SteppedClock();
   const token = { term: 1, index: 1 };
