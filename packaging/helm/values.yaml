@@ -129,9 +129,11 @@ backup:
   optionsSecret: ""
   # A Secret whose key "passphrase" encrypts the repository.
   passphraseSecret: ""
-  # If all volumes are empty, rebuild the cluster from the repository. The original must never run again.
+  # If all volumes are empty, rebuild the cluster from the repository.
   # Without this, empty volumes wait if the repository has backups.
   restore: false
+  # A restore waits for this promise that the original never runs again, because it continues the original's backups.
+  replaceOriginal: false
   # Any other target is used only once.
   restoreTo: latest
   # For the container that applies these settings.

@@ -68,8 +68,7 @@ export const agent: readonly Mutant[] = [
     "The server opens while its marker is still being written.",
     "src/agent/failover/promote.js",
     {
-      "server.writeMarker({ token, parent, node, markerKey }).then(() => true)":
-        "(server.writeMarker({ token, parent, node, markerKey }).catch(() => {}), true)",
+      "server.writeMarker(marker).then(() => true)": "(server.writeMarker(marker).catch(() => {}), true)",
     },
   ),
   bug(

@@ -45,6 +45,12 @@ export async function rowsEverywhere(cluster: DemoCluster, withinMs = 90_000): P
   return (await expectSameAnswer<{ id: number }>(cluster, "SELECT id FROM marks ORDER BY id")).map(({ id }) => id);
 }
 
+/** Creates an enabled subscription whose publisher does not exist. */
+export const subscribeSql = `SET client_min_messages = error;
+  CREATE SUBSCRIPTION feed CONNECTION 'host=/nowhere' PUBLICATION feed WITH (connect = false);
+  ALTER SUBSCRIPTION feed ENABLE`;
+export const subscriptionSql = "SELECT concat_ws(' ', subenabled::text, subslotname) FROM pg_subscription";
+
 /** Kills the primary's host, and waits for its successor. @returns the killed node */
 export async function losePrimary(cluster: DemoCluster): Promise<DemoNode> {
   const primary = await cluster.waitForPrimary(names(cluster));

@@ -292,6 +292,7 @@ async function promote(context: CommandContext, args: PromoteArgs, node: Standby
         ...answersIn(asked).map((answer) => `upstream server ${answer}`),
         ...doubts,
         loss,
+        "any subscriptions are disabled, because they would skip the lost rows; copy their tables again, or accept the gap with ALTER SUBSCRIPTION ... ENABLE",
         "nothing prevents the upstream from accepting writes again; keep clients away from it until it is demoted",
       ];
   return { from, lossless: planned, lostBytes, node: candidate.name, lsn: planned ? lsn : end, warnings };

@@ -6,6 +6,7 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import type { PromotionWait } from "../../control/peers/gossip.js";
+import { followsForcedPromotion } from "../../control/standby-cluster/origin.js";
 import type { SyncList } from "../../control/state/durability.js";
 import type { CommandBody } from "../../control/state/entries.js";
 import { promotionOf } from "../../control/state/queries.js";
@@ -167,7 +168,9 @@ export class Promoter {
     const { server, selfName: node, config } = this.#options;
     const { markerKey } = config();
     if (!this.#stillHolds(token)) return false;
-    return this.unlessBlocked(token, () => server.writeMarker({ token, parent, node, markerKey }).then(() => true));
+    const disablesSubscriptions = followsForcedPromotion(this.#options.state(), parent);
+    const marker = { token, parent, node, markerKey, ...(disablesSubscriptions && { disablesSubscriptions }) };
+    return this.unlessBlocked(token, () => server.writeMarker(marker).then(() => true));
   }
 
   /** Enables writes and proposes `opened`. Returns false if the server is unhealthy or the lease was lost. */

@@ -11,6 +11,7 @@ import { readStartSettings } from "../../postgres/config/start-settings.js";
 import { changeSettingsFile, parseSettings } from "../../postgres/formats/config-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { parkingPlace } from "../../postgres/replication/marker.js";
+import { detachSubscriptionsSql } from "../../postgres/replication/subscriptions.js";
 import { withSocketDirectory } from "../../postgres/server/isolation.js";
 import { isolatedServer, runSingleUserSql, runTool, type SingleUser, ToolError } from "../../postgres/server/tools.js";
 import { forgetChosenTimeline } from "../../postgres/wal/chosen-timeline.js";
@@ -130,9 +131,7 @@ export async function detachDatabase(
     database: databaseOf(node.advertiseDsn),
     settings: [...replaySettings, "default_transaction_read_only=off", "search_path=pg_catalog"],
     statements: [
-      // Disable the subscriptions of all databases, and clear their slot names. Otherwise DROP SUBSCRIPTION would drop
-      // the original's slot.
-      "UPDATE pg_subscription SET subenabled = false, subslotname = NULL",
+      detachSubscriptionsSql,
       // Delete the original's marker, which would outrank the new cluster's tokens.
       "DELETE FROM pg_description WHERE classoid = 'pg_proc'::regclass AND objoid = to_regprocedure('pg_replica._mark(text)')",
       `DELETE FROM ${parkingPlace}`,

@@ -56,6 +56,15 @@ export function onlyResemblesOrigin(
   return pointedAt === null || compareTokens(pointedAt, lastStandbyToken(origin, history)) < 0;
 }
 
+/**
+ * True if a promotion with this parent is the first to write to the data of a standby cluster that was promoted
+ * without a handover. That data may lack the upstream's last commits.
+ */
+export function followsForcedPromotion({ origin, generation }: ControlState, parent: Token | null): boolean {
+  if (parent !== null || origin === undefined || origin.planned) return false;
+  return generation === undefined || compareTokens(generation.token, origin.token) < 0;
+}
+
 function wasChosen({ promotions }: ControlState, id: NodeId): boolean {
   return promotions.some(({ holder }) => holder === id);
 }

@@ -9,11 +9,14 @@ import { identifier } from "../access/identifier.js";
 import type { Session, Statements } from "../access/types.js";
 import { rewindFunctions } from "../client/replication-role.js";
 import { ServerError } from "../errors.js";
+import { disableSubscriptionsSql } from "./subscriptions.js";
 
 export interface Marker {
   readonly token: Token;
   readonly parent: Token | null;
   readonly node: string;
+  /** True if the database may lack commits that another cluster has confirmed to its publishers. */
+  readonly disablesSubscriptions?: boolean;
 }
 
 export interface MarkerOptions {
@@ -53,6 +56,8 @@ const parkSql = `DELETE FROM ${parkingPlace}; INSERT INTO pg_shdescription VALUE
 /** Writes a promotion's marker. The session must have the marker key, because the server does not accept writes yet. */
 export async function writeMarker(session: Session, marker: Marker, options: MarkerOptions = {}): Promise<void> {
   return session.run(async (statements) => {
+    // No subscription starts before the server is open, and any node that has the marker has this change too.
+    if (marker.disablesSubscriptions) await statements.query(disableSubscriptionsSql, [], markerDeadlineMs);
     if (statements.isInStandIn) return park(statements, marker, options);
     // The cluster's first primary creates the extension up front, to keep a spurious error out of its new log.
     if (marker.parent === null) await createExtension(statements);

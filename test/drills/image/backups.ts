@@ -33,7 +33,7 @@ export function testBackups(engine: () => Engine): void {
     await compose.run("down", "--timeout=0");
     await engine().podman("volume", "rm", "container_a", "container_b", "container_c");
 
-    compose.variables.PG_REPLICA_RESTORE = "--repo /var/lib/pgbackrest";
+    compose.variables.PG_REPLICA_RESTORE = "--repo /var/lib/pgbackrest --replace-original";
     await compose.up();
     assert.equal(await compose.query("UPDATE marks SET id = id RETURNING id"), "2");
     const primary = await waitForHealthy(nodes);

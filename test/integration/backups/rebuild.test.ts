@@ -11,11 +11,12 @@ import { markTargetUsed, requireNoBackups, requireUnusedTarget } from "../../../
 import { temporaryDirectory } from "../../harness/installation.js";
 import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
+import { subscribeSql, subscriptionSql } from "../../support/restores.js";
 
 withMachines("setup --restore", () => {
   const shared = temporaryDirectory();
   const repository = `--repo ${shared}/repository --passphrase-file ${shared}/passphrase`;
-  const network = Network.create(["a", "b", "c"]);
+  const network = Network.create(["a", "b", "c", "d"]);
   const machines: Machine[] = [];
   after(() => {
     for (const machine of machines) machine.destroy();
@@ -31,9 +32,12 @@ withMachines("setup --restore", () => {
   }
 
   test("a cluster is rebuilt from the repository alone, with its configuration, and continues its backups", async () => {
-    const [a, b, c] = await Promise.all([install("a"), install("b"), install("c")]);
+    const [a, b, c, d] = await Promise.all([install("a"), install("b"), install("c"), install("d")]);
     await a.run("pg_replica setup --yes --name shop --set pg_replica.failover_timeout_ms=8000");
-    await a.run(`echo sesame > ${shared}/passphrase; pg_replica config set work_mem=7MB --yes`);
+    await a.run(
+      `echo sesame > ${shared}/passphrase; pg_replica config set work_mem=7MB pg_replica.on_role_change=true --yes`,
+    );
+    await a.sql(subscribeSql);
     await a.run(
       `echo "lock_timeout = 77s" > /etc/tuning.conf; echo "include '/etc/tuning.conf'" >> ${await a.sql("SHOW config_file")}`,
     );
@@ -45,10 +49,28 @@ withMachines("setup --restore", () => {
     await a.waitForRows(`SELECT last_archived_wal >= '${segment}' FROM pg_stat_archiver`, "t");
     a.destroy();
 
-    const restore = `pg_replica setup --yes --restore ${repository}`;
+    const undecided = `pg_replica setup --yes --restore ${repository}`;
+    assert.match(await d.run(undecided, { status: 2 }), /add --without-backups.*add --replace-original/s);
+    const listFiles = () => d.run(`find ${shared}/repository -type f -printf '%p %T@\\n' | sort`);
+    const files = await listFiles();
+    await d.run(`${undecided} --without-backups`);
+    assert.equal(
+      await d.sql(`${subscriptionSql}; SHOW archive_mode; SELECT current_setting('pg_replica.on_role_change') = ''`),
+      "false\noff\nt",
+    );
+    const takeOver = `pg_replica backup setup ${repository} --yes`;
+    assert.match(await d.run(takeOver, { status: 2 }), /backups of another cluster.*--replace-original/s);
+    assert.equal(await listFiles(), files);
+    await d.run(
+      `cp -a ${shared}/repository ${shared}/spare; ${takeOver} --repo ${shared}/spare --replace-original --no-restart`,
+    );
+    d.destroy();
+
+    const restore = `${undecided} --replace-original`;
     assert.match(await b.run(`${restore} --to '2020-01-01 00:00+00'`, { status: 2 }), /the oldest backup ended/);
     await b.run("test ! -e /etc/pg_replica");
     const token = tokenIn(await b.run(`${restore} --to 'before the mistake'`));
+    assert.equal(await b.sql(`${subscriptionSql}; SHOW pg_replica.on_role_change`), "false feed\ntrue");
     assert.equal(await b.sql("TABLE orders; SHOW work_mem; SELECT count(*) FROM own"), "42\n7MB\n1");
     assert.equal(await b.sql("SHOW lock_timeout"), "77s");
     assert.match(await b.run("pg_replica config show"), /name: shop/);

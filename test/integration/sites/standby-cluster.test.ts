@@ -22,6 +22,7 @@ import {
   waitForValue,
 } from "../../support/cluster-pair.js";
 import { pgReplica } from "../../support/commands.js";
+import { subscribeSql, subscriptionSql } from "../../support/restores.js";
 import { takeSnapshot } from "../../support/snapshot.js";
 
 const { scenario } = useCluster({ names: ["a"] });
@@ -36,6 +37,7 @@ scenario(
     const west = await prepareSecondCluster(east, { names: ["x", "y"], failoverTimeoutMs });
     second = west;
     await ask(east, "a", "CREATE TABLE t AS SELECT '1' AS v");
+    await ask(east, "a", subscribeSql);
     await configure(east, "allow", "192.0.2.0/24", "--ssl");
     await startStandbyCluster(west, ["--upstream", upstreamDsn(east, west)]);
     await ask(east, "a", "INSERT INTO t VALUES ('2')");
@@ -72,6 +74,7 @@ scenario(
     const promoted = await changeRole(west, "y", "promote-cluster");
     assert.deepEqual([promoted.role, promoted.lossless, promoted.node], ["primary", true, "x"]);
     await ask(west, "x", "INSERT INTO t VALUES ('4')");
+    await waitForValue(west, subscriptionSql, "true feed");
     await west.waitForHealthy();
     await waitForValue(east, rows, "1 2 3 4");
     assert.deepEqual(
@@ -94,6 +97,8 @@ scenario(
       false,
     );
     await ask(east, "a", "INSERT INTO t VALUES ('5')");
+    // The subscription would skip the rows that west has confirmed.
+    await waitForValue(east, subscriptionSql, "false feed");
 
     for (const node of west.nodes) node.startHost();
     await west.waitForHealthy();

@@ -79,6 +79,7 @@ const everything = {
     optionsSecret: "keys",
     passphraseSecret: "phrase",
     restore: true,
+    replaceOriginal: true,
     restoreTo: awkward,
   },
   podMonitor: { enabled: true, labels: { release: "prometheus" } },
@@ -223,7 +224,7 @@ test("parameters and the restore target reach the container unchanged", () => {
     ["autovacuum_freeze_max_age=500000000", `cluster_name=${escaped}`, "jit=false"],
   );
   assert.equal(splitWords(env.find(({ name }) => name === "PG_REPLICA_REPOSITORY")?.value ?? "")[0], "--repo=s3://b/p");
-  assert.deepEqual(splitWords(configOf(full)["restore-option"] ?? ""), [`--to=${awkward}`]);
+  assert.deepEqual(splitWords(configOf(full)["restore-option"] ?? ""), [`--to=${awkward}`, "--replace-original"]);
 });
 
 test("invalid values are refused with their name", () => {

@@ -50,6 +50,8 @@ export interface BackupAccess {
 }
 
 export interface Probe {
+  /** If given, a stanza that was last used by a cluster with another ID is refused. */
+  readonly owner?: string | undefined;
   readonly settings: RepositorySettings;
   /** Creates the stanza first. */
   readonly creates: boolean;

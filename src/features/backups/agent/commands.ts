@@ -33,7 +33,15 @@ export const inspectArchiving = command({
 
 /** pgBackRest's options can name programs, so they need the same authority as the cluster configuration. */
 export const probeRepository = command({
-  args: v.object({ node: nodeArg, settings, creates: v.boolean(), expects: v.nullable(line), writes: line, ticket }),
+  args: v.object({
+    node: nodeArg,
+    settings,
+    creates: v.boolean(),
+    expects: v.nullable(line),
+    writes: line,
+    owner: v.optional(line),
+    ticket,
+  }),
   result: noResult,
   permission: "admin",
   runsOn: "namedNode",

@@ -71,6 +71,7 @@ function addBackupCommands(program: Command, terminal: Terminal): void {
   withFormat(withChange(withRepository(setup)))
     .option("--no-encryption", "use an S3, Azure or SFTP repository without a passphrase")
     .option("--replace-archive-command", "replace the existing WAL archiving, which then stops")
+    .option("--replace-original", "take over the backups of another cluster, which never runs again")
     .option("--no-restart", "leave the restart for archive_mode to the operator")
     .option("--no-wait", "do not wait for the first backup")
     .action((flags: BackupSetupFlags) =>

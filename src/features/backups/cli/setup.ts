@@ -30,6 +30,7 @@ import { type RepositoryFlags, readSettings, requireEncryptionChoice } from "./s
 
 export interface BackupSetupFlags extends ChangeFlags, RepositoryFlags {
   readonly replaceArchiveCommand?: boolean;
+  readonly replaceOriginal?: boolean;
   readonly encryption: boolean;
   readonly restart: boolean;
   readonly wait: boolean;
@@ -97,7 +98,7 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
     ...(restarts ? ["restart every server in turn for archive_mode, which includes a switchover"] : []),
   ];
   if (!(await isAgreed(terminal, changes.join("; "), changeOf(flags)))) return changed;
-  await proveShared(agent, settings, nodes);
+  await proveShared(agent, settings, nodes, isInUse || flags.replaceOriginal ? null : view.clusterId);
   terminal.print(`${nodes.join(", ")} can read and write the same repository`);
   await agent.call("setRepository", { settings });
   await requireApplied(agent, await untilAnswered(() => agent.call("configChange", { patch })), absent);
@@ -219,12 +220,20 @@ function chooseParameters(
   };
 }
 
-/** Each node reads what the one before it has written, and the primary closes the ring. */
-async function proveShared(agent: AgentClient, settings: RepositorySettings, nodes: readonly string[]): Promise<void> {
+/**
+ * Each node reads what the one before it has written, and the primary closes the ring.
+ * @param owner if given, a stanza that was last used by a cluster with another ID is refused
+ */
+async function proveShared(
+  agent: AgentClient,
+  settings: RepositorySettings,
+  nodes: readonly string[],
+  owner: string | null,
+): Promise<void> {
   let expects: string | null = null;
   for (const node of nodes.length === 1 ? nodes : [...nodes, nodes[0]]) {
     const writes = randomUUID();
-    const probe = { node, settings, creates: expects === null, expects, writes };
+    const probe = { node, settings, creates: expects === null, expects, writes, ...(owner && { owner }) };
     await untilAnswered((ticket) => agent.call("probeRepository", { ...probe, ticket }));
     expects = writes;
   }

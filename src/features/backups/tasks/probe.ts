@@ -7,7 +7,7 @@ import { withConnection } from "../../../postgres/client/connection.js";
 import { readOriginals } from "../../../postgres/directory/originals.js";
 import { newestTimeline } from "../../../postgres/formats/wal-chain.js";
 import { BackupError } from "../state/errors.js";
-import { clusterTag } from "../state/ownership.js";
+import { clusterTag, writerOf } from "../state/ownership.js";
 import type { RepositorySettings } from "../state/repository.js";
 import { listArchive, readArchived, withRepository, writeArchived } from "./archive-files.js";
 import { recordedPeriods } from "./catalog.js";
@@ -22,6 +22,7 @@ interface Probe {
   readonly creates: boolean;
   readonly expects: string | null;
   readonly writes: string;
+  readonly owner?: string | undefined;
 }
 
 const probeFile = "pg_replica.probe";
@@ -53,7 +54,7 @@ export async function surveyRepository(node: BackupNode, settings: RepositorySet
 
 /** @throws BackupError */
 export function probeRepository({ server }: BackupNode, probe: Probe, signal: AbortSignal): Promise<void> {
-  const { settings, creates, expects, writes } = probe;
+  const { settings, creates, expects, writes, owner } = probe;
   if (`${settings.location}/`.startsWith(join(server.pgdata, "/"))) {
     throw new BackupError("bad-repository", "the repository cannot be inside the data directory");
   }
@@ -80,6 +81,13 @@ export function probeRepository({ server }: BackupNode, probe: Probe, signal: Ab
     if (creates && newestTimeline(names) > newestTimeline(readdirSync(join(server.pgdata, "pg_wal")))) {
       const message = `another copy of this database has written timeline ${newestTimeline(names)} to ${settings.location}`;
       throw new BackupError("bad-repository", message, ownStanzaHint);
+    }
+    // A restored database or a promoted standby cluster would archive beside the original, and expire its backups.
+    const lastWriter = writerOf(recordedPeriods(files), Number.POSITIVE_INFINITY);
+    if (owner !== undefined && lastWriter !== undefined && lastWriter !== clusterTag(owner)) {
+      const message = `stanza "${settings.stanza}" in ${settings.location} has the backups of another cluster with this database`;
+      const hint = "Choose another --stanza. If that cluster will never run again, add --replace-original instead.";
+      throw new BackupError("bad-repository", message, hint);
     }
     if (expects !== null) {
       const found =

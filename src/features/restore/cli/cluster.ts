@@ -197,6 +197,7 @@ function consequences(
       ? "Discarded commits stay in the archive, so a restore to a later target brings them back."
       : `Commits after ${archivedToLsn} may be missing from the archive (${unarchived}), and would be lost for good.`,
     "Unlogged tables will be empty, and replication slots will be lost.",
+    ...(keepsAllCommits ? [] : ["Any subscriptions will be disabled, because they would skip the discarded rows."]),
     ...(others.length === 0 ? [] : [`These nodes will be rewound or cloned again: ${namesOf(others)}.`]),
     ...(absent.length === 0 ? [] : [`These are unreachable, and will catch up when they return: ${namesOf(absent)}.`]),
   ];

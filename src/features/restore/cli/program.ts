@@ -78,7 +78,13 @@ function addSetupOptions(setup: Command): void {
         "witness",
       ]),
     )
-    .option("--without-backups", "with --restore: never write to the repository, because its cluster still exists");
+    .addOption(
+      new Option(
+        "--replace-original",
+        "with --restore: continue the backups of the original, which never runs again",
+      ).conflicts("withoutBackups"),
+    )
+    .option("--without-backups", "with --restore: make a copy, which touches neither the repository nor any publisher");
   withRepository(withRestoreTarget(setup));
 }
 

@@ -9,6 +9,7 @@ import type { Terminal } from "../../../cli/output/terminal.js";
 import type { SetupFlags } from "../../../cli/setup/flags.js";
 import type { Plan } from "../../../cli/setup/layout.js";
 import { initialHba } from "../../../cli/setup/node-flags.js";
+import { shellSettings } from "../../../control/config/hooks.js";
 import { parseDocument, patchDocument } from "../../../control/config/input.js";
 import { type ConfigDocument, nodeConfig } from "../../../control/state/config.js";
 import { useLibpqOf } from "../../../postgres/client/libpq.js";
@@ -16,6 +17,7 @@ import { installBeforeFirstStart } from "../../../postgres/cluster-config/server
 import { writeNodeConfiguration } from "../../../postgres/config/settings.js";
 import { changeSettings, changeSettingsFile, parseSettings } from "../../../postgres/formats/config-file.js";
 import { parkingPlace } from "../../../postgres/replication/marker.js";
+import { detachSubscriptionsSql } from "../../../postgres/replication/subscriptions.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
 import { secretsDirectory } from "../../../storage/secrets.js";
@@ -34,6 +36,7 @@ import { recordedSettings } from "../../backups/tasks/private-server.js";
 import type { RestoredCopy } from "../../backups/tasks/recovery.js";
 import { requireRoom } from "../../backups/tasks/restore.js";
 import { makeRestoredCopy } from "../../backups/tasks/restored-copy.js";
+import { disableSubscriptions } from "../tasks/subscriptions.js";
 import { completePlan, planRoughly, requireBinaries } from "./plan.js";
 
 declare module "../../../cli/setup/flags.js" {
@@ -41,6 +44,7 @@ declare module "../../../cli/setup/flags.js" {
     readonly to?: string;
     readonly timeline?: number;
     readonly backup?: string;
+    readonly replaceOriginal?: boolean;
     readonly withoutBackups?: boolean;
   }
 }
@@ -48,6 +52,7 @@ declare module "../../../cli/setup/flags.js" {
 /** It has the repository's secrets, so it is not part of the saved plan. */
 export interface RestoreRequest extends Wish {
   readonly settings: RepositorySettings;
+  /** True if the new cluster replaces the original, and false if it is a copy. */
   readonly continuesBackups: boolean;
 }
 
@@ -73,11 +78,14 @@ export async function readRestoreRequest(
     throw new CliError("bad-usage", "--from-repository requires --join", "For a first node, use --restore.");
   if (flags.restore !== true) {
     if (
-      [settings ?? undefined, flags.to, flags.timeline, flags.backup, flags.withoutBackups].some(
+      [settings ?? undefined, flags.to, flags.timeline, flags.backup, flags.replaceOriginal, flags.withoutBackups].some(
         (flag) => flag !== undefined,
       )
     )
-      throw new CliError("bad-usage", "--repo, --to, --timeline, --backup and --without-backups require --restore");
+      throw new CliError(
+        "bad-usage",
+        "--repo, --to, --timeline, --backup, --replace-original and --without-backups require --restore",
+      );
     if (plan.restored !== true || isFinal) return null;
     throw new CliError("bad-usage", "an earlier run began a restore", "Repeat --restore and the repository's options.");
   }
@@ -87,7 +95,15 @@ export async function readRestoreRequest(
     throw new CliError("is-node", `this machine is already set up as node "${plan.nodeId}"`, hint);
   }
   const wish = parseWish(flags);
-  return isFinal ? null : { ...wish, settings, continuesBackups: flags.withoutBackups !== true };
+  if (isFinal) return null;
+  if (flags.replaceOriginal !== true && flags.withoutBackups !== true) {
+    throw new CliError(
+      "bad-usage",
+      "a restore needs to know whether the new cluster replaces the original",
+      "For a copy or a rehearsal, add --without-backups. If the original will never run again, add --replace-original (backup.replaceOriginal in the Helm chart), and the new cluster continues its backups.",
+    );
+  }
+  return { ...wish, settings, continuesBackups: flags.replaceOriginal === true };
 }
 
 /** Tells the operator what would be restored. Changes nothing. */
@@ -98,8 +114,11 @@ export function previewRestore(plan: Plan, request: RestoreRequest, terminal: Te
     const { target, settings, continuesBackups } = request;
     const what = target.kind === "name" ? `look for ${describeTarget(target)}, and restore it` : describePlan(rough);
     terminal.note(`Setup will ${what}.`);
-    if (continuesBackups)
-      terminal.note(`The new cluster will write to ${settings.location}, so the old one must never run again.`);
+    terminal.note(
+      continuesBackups
+        ? `The new cluster will write to ${settings.location}, so the old one must never run again.`
+        : "The new cluster is a copy. Its archiving, backups, hooks and subscriptions will be turned off.",
+    );
   });
 }
 
@@ -109,7 +128,8 @@ async function checkedPlan(repository: Repository, { bindir }: Plan, request: Re
   await requireSupported(rough.major);
   const newest = (await readDatabases(repository)).at(-1);
   if (!request.continuesBackups || newest?.systemIdentifier === rough.systemIdentifier) return rough;
-  const hint = 'Add --without-backups, and afterwards run "pg_replica backup setup" with another --stanza.';
+  const hint =
+    'Use --without-backups instead of --replace-original, and afterwards run "pg_replica backup setup" with another --stanza.';
   throw new OutdatedTargetError("the target is from before a major upgrade, so its stanza cannot be continued", hint);
 }
 
@@ -131,15 +151,22 @@ export function restoreDatabase(
     const { catalog } = all.branches.at(-1)?.rival === undefined ? all : await readContents(repository, { clusterId });
     const document = newDocument(catalog?.document ?? {}, request, chosen.major, terminal);
     const bar = new ProgressBar(terminal);
+    const disabled: string[] = [];
     const { lastCommitAt, warnings } = await makeRestoredCopy(repository, chosen, {
       ...places,
       willArchive: request.continuesBackups,
       onProgress: (step, progress) => bar.update(step, progress),
-      change: forgetOldCluster,
+      async change(copy) {
+        await forgetOldCluster(copy);
+        // Even the whole archive may lack the last commits that the original has confirmed to a publisher.
+        if (request.continuesBackups) disabled.push(...(await disableSubscriptions(copy)));
+        else await copy.query(detachSubscriptionsSql);
+      },
     }).finally(() => bar.end());
-    for (const warning of warnings) terminal.note(`warning: ${warning}`);
+    for (const warning of [...warnings, ...disabled]) terminal.note(`warning: ${warning}`);
     if (lastCommitAt !== null) terminal.note(`the last restored commit was at ${lastCommitAt}`);
     await configure(plan, directory);
+    if (!request.continuesBackups) removeSettings(directory, (name) => shellSettings.includes(name));
     const configFile = join(directory, "postgresql.conf");
     await installBeforeFirstStart({ pgdata: directory, bindir, configFile }, nodeConfig(document, nodeId));
     const settings = request.continuesBackups ? request.settings : null;
@@ -173,14 +200,17 @@ function newDocument(stored: unknown, request: RestoreRequest, major: number, te
   }
   const { stanza } = request.settings;
   const restores = isOwnCommand(document.postgresql?.parameters?.restore_command ?? "") && major >= 14;
+  // A copy's hooks would act on the original's addresses and services.
+  const noHooks = Object.fromEntries(shellSettings.map((name) => [name, null]));
   const parameters = request.continuesBackups
     ? {
         archive_mode: "on",
         archive_command: archiveCommand(stanza),
         restore_command: restores ? restoreCommand(stanza) : null,
       }
-    : { archive_mode: "off", archive_command: null, restore_command: null };
-  const patched = patchDocument(document, { postgresql: { parameters } });
+    : { archive_mode: "off", archive_command: null, restore_command: null, ...noHooks };
+  const nodes = Object.fromEntries(Object.keys(document.nodes ?? {}).map((name) => [name, { parameters: noHooks }]));
+  const patched = patchDocument(document, { postgresql: { parameters }, ...(!request.continuesBackups && { nodes }) });
   // Without the empty lists, the cluster would inherit rules that were removed after the backup.
   return document.postgresql
     ? { ...patched, postgresql: { pg_hba: [], pg_ident: [], ...patched.postgresql } }
@@ -208,10 +238,14 @@ async function configure({ bindir, port }: Plan, directory: string): Promise<voi
 
 /** Revocation lists stay, because the new cluster may trust the same CA. `setup` turns off those that do not fit. */
 export function forgetNodeSettings(directory: string): void {
+  removeSettings(directory, (name) => nodeSettings.test(name));
+}
+
+function removeSettings(directory: string, isRemoved: (name: string) => boolean): void {
   for (const path of ["postgresql.conf", "postgresql.auto.conf", "pg_replica.conf"].map((name) =>
     join(directory, name),
   )) {
-    const names = [...parseSettings(readFileIfThere(path) ?? "").keys()].filter((name) => nodeSettings.test(name));
+    const names = [...parseSettings(readFileIfThere(path) ?? "").keys()].filter(isRemoved);
     if (names.length > 0) changeSettingsFile(path, Object.fromEntries(names.map((name) => [name, null])));
   }
 }

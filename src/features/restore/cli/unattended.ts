@@ -24,7 +24,7 @@ export async function requireNoBackups(flags: SetupFlags, pgdata: string): Promi
   throw new CliError(
     "has-archive",
     `not creating an empty database, because stanza "${settings.stanza}" in ${settings.location} has backups`,
-    "To restore them, set PG_REPLICA_RESTORE, or backup.restore in the Helm chart. To start empty, use another repository or --stanza.",
+    "To restore them, set PG_REPLICA_RESTORE, or backup.restore and backup.replaceOriginal in the Helm chart. To start empty, use another repository or --stanza.",
   );
 }
 

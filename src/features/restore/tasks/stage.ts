@@ -25,6 +25,7 @@ import { objectsIn } from "../../backups/tasks/backup-set.js";
 import { recoverCopy, type Tablespace } from "../../backups/tasks/recovery.js";
 import { restoreFiles } from "../../backups/tasks/restore.js";
 import { type Fitting, fitToCluster } from "./roles.js";
+import { disableSubscriptions } from "./subscriptions.js";
 import type { Restored } from "./types.js";
 
 export interface Place {
@@ -36,6 +37,8 @@ export interface Place {
 export interface StageOptions extends Place, Omit<Fitting, "major"> {
   readonly bindir: string;
   readonly aboveTimeline: number;
+  /** True if the restore discards no commit, so that the subscriptions can continue. */
+  readonly keepsAllCommits: boolean;
   /** Overwrite the node's data. This request replaces it if the restore is not committed. */
   readonly reclone?: RejoinIntent | undefined;
   /** shared_preload_libraries. */
@@ -94,6 +97,7 @@ async function stageInto(
   let promoted: Omit<Restored, "endLsn" | "lastCommitAt">;
   try {
     const warnings = await fitToCluster(copy, { ...options, major: plan.major });
+    if (!options.keepsAllCommits) warnings.push(...(await disableSubscriptions(copy)));
     promoted = { ...copy.fork, warnings: [...copy.reached.warnings, ...warnings] };
   } catch (error) {
     await copy.stop().catch(() => undefined);

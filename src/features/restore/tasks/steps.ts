@@ -41,7 +41,7 @@ export const restore: StepTasks = {
   },
 
   async stage(context) {
-    const { config, input, signal, progress } = context;
+    const { config, input, signal, progress, plan } = context;
     const { pgdata, bindir } = config.server;
     const libraries = await readOwnSetting({ ...config.server, name: "shared_preload_libraries" }).catch(() => "");
     return stageBackup(repositoryOf(pgdata), sourceOf(context), {
@@ -56,6 +56,7 @@ export const restore: StepTasks = {
       reclone: input.reclone as RejoinIntent | undefined,
       dsn: String(input.dsn),
       aboveTimeline: Number(input.aboveTimeline),
+      keepsAllCommits: plan?.kind === "restore" && plan.keepsAllCommits === true,
     });
   },
 
