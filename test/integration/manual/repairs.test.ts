@@ -159,7 +159,7 @@ scenario("without a majority, no re-clone is advised, and the standby that is ri
   await (await createShop()).loseWrite("db1", "orders");
   const report = await compare(2, "--node", "db2");
   assert.deepEqual(commandsIn(report), []);
-  assert.match(report, /50 extra rows.*standbys first.*include db3.*No majority/s);
+  assert.match(report, /50 extra rows.*Suspect: +db1, db2\n.*standbys first.*include db3.*No majority/s);
   assert.doesNotMatch((await doctorsAdvice()).join(), /reinit/);
 
   assert.equal(await saveRows("db2"), 100);

@@ -73,10 +73,10 @@ function replaceAdvice(situation: Situation, disputed: readonly ReportedDifferen
   if (disputed.length === 0) return [];
   const { primary } = situation;
   const source = chooseSource(situation, disputed);
-  const guesses = disputed.filter((difference) => isGuess(difference, disputed));
+  const undecided = disputed.filter(lacksMajority);
   const steps = [["Save their rows on the standbys first, for example with pg_dump --table."]];
-  if (guesses.length > 0) {
-    steps.push(...furtherComparison(situation, guesses).map((line) => [line]), [
+  if (undecided.length > 0) {
+    steps.push(...furtherComparison(situation, undecided).map((line) => [line]), [
       "No majority shows which node is right, so re-clone none until you have decided that from the rows.",
       `   ${seeManual("Without a majority")}`,
     ]);
@@ -124,16 +124,8 @@ function replacementSteps(situation: Situation, disputed: readonly ReportedDiffe
   return [["Compare the remaining data too. A suspect may have the only sound copy of another table."], replace];
 }
 
-/**
- * True if no majority has outvoted the suspects. A node with an error has no vote, unless readable pages differ too.
- * For example, a standby with one torn page may still be the only node that has the rows of another page.
- */
-function isGuess(difference: ReportedDifference, all: readonly ReportedDifference[]): boolean {
-  const related = all.filter((other) => isSameSubject(other, difference) && other.relation === difference.relation);
-  const hasOnlyErrors = related.every(({ kind, different_pages }) => kind === "unreadable" && different_pages === 0);
-  const voters = hasOnlyErrors ? [] : difference.groups.flat();
-  const trusted = voters.filter((node) => !difference.suspects.includes(node));
-  return trusted.length < voters.length && 2 * trusted.length <= voters.length;
+function lacksMajority({ groups, suspects }: ReportedDifference): boolean {
+  return suspects.length === groups.flat().length;
 }
 
 /** Returns the node whose data should replace the suspects'. A switchover is refused if its candidate has any record. */

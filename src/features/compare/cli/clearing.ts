@@ -15,7 +15,7 @@ export interface Finished extends Pick<Comparison, "differences" | "omissions" |
 export function isCleared(finished: Finished, node: string, subject: Subject): boolean {
   const { primary, standbys, differences } = finished;
   const concerning = differences.filter((difference) => overlaps(difference, subject));
-  // A primary that was outvoted is no suspect in a comparison with only one standby, but still differs from it.
+  // A primary is no suspect beside an unreadable standby, but nothing has confirmed its data either.
   const isDoubtful = ({ suspects, groups }: ReportedDifference) =>
     suspects.includes(node) || groups.some((group) => group.length === 1 && group[0] === node);
   if (concerning.some(isDoubtful) || !isSelected(finished, subject)) return false;

@@ -23,7 +23,7 @@ export interface ReportedDifference extends Subject {
   readonly is_partial: boolean;
   /** The nodes that were compared, in groups that agree. The primary's group is the first. */
   readonly groups: ReadonlyArray<readonly string[]>;
-  /** The nodes on which the difference is recorded. */
+  /** The nodes on which the difference is recorded. Without a majority, these are all nodes in `groups`. */
   readonly suspects: readonly string[];
   /** True for damage that every node in `groups` has. `node` is then the primary, and there are no suspects. */
   readonly is_on_all_nodes: boolean;
@@ -132,9 +132,11 @@ export class Tally {
       const key = String(clues.map((clue) => JSON.stringify(clue)).sort());
       byContents.set(key, [...(byContents.get(key) ?? []), node]);
     }
-    // A node with an error has no vote.
     const votes = [...byContents.values()].map((group) => group.filter((node) => !errors.has(node)));
-    const trusted = votes.find((group) => 2 * group.length > votes.flat().length) ?? votes[0] ?? [];
+    // A node with an error has no vote, unless readable pages differ too. For example, a standby with one torn page may
+    // still be the only node that has the rows of another page.
+    const voters = votes.flat().length + (this.#contents.size > 0 ? errors.size : 0);
+    const trusted = votes.find((group) => 2 * group.length > voters) ?? [];
     const groups = [...votes.filter((group) => group.length > 0), ...[...errors.keys()].sort().map((node) => [node])];
     groups.sort((a, b) => Number(b.includes(primary)) - Number(a.includes(primary)));
     const suspects = groups.flat().filter((node) => !trusted.includes(node));

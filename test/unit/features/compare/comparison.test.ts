@@ -191,7 +191,7 @@ test("different, missing and extra rows are counted, also beyond the end of the 
   assert.deepEqual([clears("a"), clears("b"), clears("c")], [true, true, false]);
 });
 
-test("the primary is the suspect only if a majority agrees against it", async () => {
+test("a node is the only suspect only if a majority agrees against it", async () => {
   const damage = ({ a }: Servers) => a.rows?.set(address(3, 1), "wrong");
   const outvoted = await compare(damage);
   assert.deepEqual([outvoted.suspects, outvoted.differences[0]?.groups], [["a"], [["a"], ["b", "c"]]]);
@@ -200,9 +200,9 @@ test("the primary is the suspect only if a majority agrees against it", async ()
     ["a"],
   );
   const pair = await compare(damage, undefined, { standbys: ["b"] });
-  assert.deepEqual([pair.suspects, pair.clears("a")], [["b"], false]);
+  assert.deepEqual([pair.suspects, pair.clears("a")], [["a", "b"], false]);
   const allDiffer = await compare((servers) => [damage(servers), servers.b.rows?.delete(address(4, 1))]);
-  assert.deepEqual(allDiffer.suspects, ["b", "c"]);
+  assert.deepEqual(allDiffer.suspects, ["a", "b", "c"]);
 });
 
 const damaged = (): Outcome => ({ kind: "failed", message: "could not open file" });
@@ -324,9 +324,9 @@ test("each unreadable page is judged by itself", async () => {
   assert.deepEqual(suspects, ["a", "b"]);
 });
 
-test("a damaged primary does not outvote its only standby", async () => {
+test("neither of two nodes outvotes the other if their readable pages differ, even if one is damaged", async () => {
   const damage = ({ a }: Servers) => [a.torn.push(3), a.rows?.delete(address(5, 1))];
-  assert.deepEqual((await compare(damage, undefined, { standbys: ["b"] })).suspects, ["a"]);
+  assert.deepEqual((await compare(damage, undefined, { standbys: ["b"] })).suspects, ["a", "b"]);
 });
 
 test("a locked table makes no suspect, and is awaited only for the timeout", async () => {
@@ -502,12 +502,7 @@ const outcomes: Outcomes = [
   ["two nodes that disagree", ({ a }) => loseRow(a), [], /include c, .*\n3\. No majority/, ["b"]],
   ["three nodes that disagree", ({ b, c }) => [loseRow(b), loseRow(c, 4)], [], /\n2\. No majority/],
   ["a tie beside an unreadable node", ({ b, c }) => [loseRow(b), c.torn.push(9)], [], /No majority/],
-  [
-    "other damage on each node",
-    (all) => Object.values(all).map(({ torn }, at) => torn.push(at)),
-    [],
-    /chosen the best/,
-  ],
+  ["other damage on each node", (all) => Object.values(all).map(({ torn }, at) => torn.push(at)), [], /No majority/],
   ["damage on all compared nodes", ({ a, b }) => [a.torn.push(3), b.torn.push(3)], [], /include c, /, ["b"]],
   ["an index that differs", ({ b }) => Object.assign(b, staleIndex), [reindex], /In database "shop"/, ["b"]],
   ["a damaged index", ({ a }) => Object.assign(a, tornIndex), [reindex], /^Rebuild/],
