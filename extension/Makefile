@@ -8,7 +8,7 @@
 # A module uses only those listed before it; scripts/lint/extension-layers.mjs checks that.
 SOURCES = \
 	$(addprefix base/,settings lease json_writer lapse_stats fault_points) \
-	$(addprefix fence/,fence_state own_logins quorum lapse stall dependents termination arrivals worker_wait member_names \
+	$(addprefix fence/,fence_state own_logins quorum lapse stall dependents termination arrivals worker_wait member_names snapshot_guard \
 		repair sessions role_guard marker_parking marker_guard lost_commits fence fence_functions answers sync_wait) \
 	$(addprefix config/,config_files socket_path sync_list pooler_lookup guc) \
 	$(addprefix wal/,slot_lookup walsenders archive_guard successors resume_check stream_wait feedback \

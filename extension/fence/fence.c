@@ -63,6 +63,7 @@
 #include "fence/quorum.h"
 #include "fence/repair.h"
 #include "fence/sessions.h"
+#include "fence/snapshot_guard.h"
 #include "fence/stall.h"
 
 #define LEASE_ENDED "the lease expired during a commit"
@@ -560,6 +561,7 @@ process_utility(UTILITY_PARAMETERS)
 	bool		needs_recheck = needs_lease_recheck(statement->utilityStmt);
 	bool		finishes_prepared = pg_replica_finishes_prepared(statement->utilityStmt);
 	bool		copies_in = IsA(statement->utilityStmt, CopyStmt) && ((const CopyStmt *) statement->utilityStmt)->is_from;
+	bool		imports_snapshot = pg_replica_imports_snapshot(statement->utilityStmt);
 	bool		is_repair;
 	uint64		token_version;
 
@@ -569,6 +571,8 @@ process_utility(UTILITY_PARAMETERS)
 	token_version = pg_replica_token_version();
 	FAULT_POINT("statement_checked");
 	(previous_process_utility ? previous_process_utility : standard_ProcessUtility) (UTILITY_ARGUMENTS);
+	if (imports_snapshot)
+		pg_replica_check_imported_snapshot();
 	/* No hook shows whether COPY has sent rows to a foreign server. */
 	if (copies_in)
 		precede_remote_commits();

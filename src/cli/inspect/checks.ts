@@ -21,7 +21,10 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "A node of a standby cluster has the upstream's access rules, and TLS if they need it.",
   ],
   clock: ["reference/failure-modes.md#clocks", "The nodes' clocks agree."],
-  collation: ["operating/upgrades.md#operating-system-upgrades", "The node has the primary's collation versions."],
+  collation: [
+    "operating/upgrades.md#operating-system-upgrades",
+    "The node has the primary's collation versions and architecture.",
+  ],
   compare: [
     "operating/compare.md#if-nodes-differ",
     "No comparison has found the node's data to be different or unreadable, and no database may have been copied wrongly when the node was cloned.",
@@ -95,10 +98,6 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "No node outranks another only because it has no `failover_priority` tag, and so gets the default of 100.",
   ],
   reclone: ["operating/rejoin.md#a-node-keeps-its-data", "No automatic rewind or re-clone is being held back."],
-  release: [
-    "operating/upgrades.md#minimum-releases",
-    "No node runs a minor release of PostgreSQL that is known to lose commits. Only `doctor` makes this check.",
-  ],
   repair: [
     "reference/server-configuration.md#invalid-configuration",
     "No repair has left an include disabled or a secret in a readable file.",

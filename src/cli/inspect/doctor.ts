@@ -29,7 +29,6 @@ import { cliFeatures } from "../features.js";
 import { formatted, parseFormat, printable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
 import { sectionOf } from "./checks.js";
-import { releaseFindings } from "./minor-releases.js";
 
 export interface DoctorFlags extends TargetOptions {
   readonly format?: string;
@@ -42,10 +41,10 @@ export interface DoctorFlags extends TargetOptions {
 const columns = ["node", "check", "level", "subject", "blocks", "problem", "fix"];
 
 /**
- * No action clears a past loss, a fixed release of PostgreSQL may not be available, and the pools may never be busy at the same
+ * No action clears a past loss, and the pools may never be busy at the same
  * time. These warnings must not stop a script that waits for a healthy cluster.
  */
-const lasting: ReadonlySet<string> = new Set(["loss", "release", "pools"]);
+const lasting: ReadonlySet<string> = new Set(["loss", "pools"]);
 
 /** @throws CliError after printing the report, if it contains errors */
 export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise<void> {
@@ -67,7 +66,7 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
   if (exit !== null) throw exit;
   const { members } = view;
   const outlook = failoverOutlook(view);
-  const findings = [...diagnose(view), ...releaseFindings(members)].sort(bySeverity);
+  const findings = [...diagnose(view)].sort(bySeverity);
   const problems = groupByCause(findings).filter(
     ({ cause, parts }) => !(flags.isBeingBuilt && ["failover", "copies"].includes(cause.check) && parts.length === 0),
   );
@@ -94,13 +93,13 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
     ...(single?.isChosen ? [printable(describeSingleCopy(single))] : []),
     ...sites.map(({ text }) => printable(text)),
   ];
-  const passed = `All ${problems.length === 0 ? "" : "other "}checks passed on ${printable(members.map(({ name }) => name).join(", "))}.`;
+  const passed = `All checks passed on ${printable(members.map(({ name }) => name).join(", "))}.`;
   const pretty = () =>
     [
       ...(flags.isBeingBuilt ? [] : heading),
       ...cliFeatures.parts.flatMap((feature) => feature.doctor?.(view)?.lines.map(printable).join("\n") ?? []),
       ...problems.map((problem) => prettyProblem(problem, terminal)),
-      ...(problems.every(({ cause }) => cause.check === "release") ? [passed] : []),
+      ...(problems.length === 0 ? [passed] : []),
     ].join("\n\n");
   terminal.print(formatted(format, report, tableOf(findings), pretty));
 

@@ -44,7 +44,6 @@ export type CheckName =
   | "pools"
   | "priority"
   | "reclone"
-  | "release"
   | "repair"
   | "replay"
   | "resources"

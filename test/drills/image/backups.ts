@@ -4,7 +4,6 @@ import { after, before, it } from "node:test";
 import { psql, waitForHealthy } from "../../containers/cluster.js";
 import { Compose } from "../../containers/compose.js";
 import type { Engine } from "../../containers/engine.js";
-import { allChecksPassed } from "../../support/clean-doctor.js";
 
 export function testBackups(engine: () => Engine): void {
   let compose: Compose;
@@ -39,6 +38,6 @@ export function testBackups(engine: () => Engine): void {
     const primary = await waitForHealthy(nodes);
     await nodes[2].waitForOutput(psql("SHOW work_mem; SHOW archive_mode"), /^7MB\non$/);
     await primary.waitForOutput("pg_replica backup list | grep -oE '[0-9-]{15}F' | sort -u | wc -l", /^2$/);
-    await primary.waitForOutput("pg_replica doctor --strict", allChecksPassed);
+    await primary.waitForOutput("pg_replica doctor --strict", /All checks passed/);
   });
 }

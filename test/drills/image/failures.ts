@@ -5,7 +5,6 @@ import { after, before, describe, it } from "node:test";
 import { createMarks, environment, sql, waitForHealthy, writeFiles, writeMark } from "../../containers/cluster.js";
 import { type Container, type Options, Project } from "../../containers/container.js";
 import type { Engine } from "../../containers/engine.js";
-import { allChecksPassed } from "../../support/clean-doctor.js";
 
 const names = ["a", "b", "c"];
 const waiting = /waiting for (the other nodes|a cluster)/;
@@ -117,7 +116,7 @@ export function testFailures(engine: () => Engine): void {
       assert.equal(await waitForHealthy(nodes), primary);
       await primary.exec("pg_replica resume --yes");
       await mark();
-      for (const node of nodes) await node.waitForOutput("pg_replica doctor --strict", allChecksPassed);
+      for (const node of nodes) await node.waitForOutput("pg_replica doctor --strict", /All checks passed/);
     });
 
     it("a node gets new credentials and keeps its data, but only with the join secret", async () => {

@@ -4,7 +4,6 @@ import { after, before, it } from "node:test";
 import { createMarks, environment, psql, sql, waitForHealthy, writeMark } from "../../containers/cluster.js";
 import { type Container, Project, restricted } from "../../containers/container.js";
 import type { Engine } from "../../containers/engine.js";
-import { allChecksPassed } from "../../support/clean-doctor.js";
 
 export function testMembers(engine: () => Engine): void {
   let project: Project;
@@ -24,7 +23,7 @@ export function testMembers(engine: () => Engine): void {
     const primary = await waitForHealthy([a, b]);
     await sql(primary, createMarks);
     await writeMark([a, b], 1);
-    await w.waitForOutput("pg_replica doctor --strict", allChecksPassed);
+    await w.waitForOutput("pg_replica doctor --strict", /All checks passed/);
     await w.checkHealth();
     await primary.stop("SIGKILL");
     await writeMark([primary === a ? b : a], 2);

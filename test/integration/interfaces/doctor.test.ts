@@ -9,11 +9,10 @@ import { join } from "node:path";
 import { findAgent } from "../../../src/cli/client/agent-client.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freshFindings } from "../../../src/cli/inspect/doctor.js";
-import { releaseFindings } from "../../../src/cli/inspect/minor-releases.js";
 import type { Diagnosis } from "../../../src/control/diagnosis/diagnosis.js";
 import { LocalChecks } from "../../../src/postgres/checks/local-checks.js";
 import { Authority } from "../../certificates.js";
-import { major, own, pgConfig } from "../../harness/installation.js";
+import { major, own } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
@@ -64,11 +63,7 @@ async function waitForMatch(read: () => Promise<string>, pattern: RegExp): Promi
 
 scenario("a healthy cluster passes, however its settings are spelled", async (cluster) => {
   const { code, failover_ready, findings } = await doctor(cluster, "b", "--strict");
-  // Empty, unless the server that the tests use is older than the minimum.
-  const serverVersion = `${major}.${/\d+\.(\d+)/.exec(pgConfig("--version"))?.[1] ?? 0}`;
-  const ofRelease = releaseFindings(cluster.nodes.map(({ name }) => ({ name, serverVersion })));
-  const subjects = (all: readonly Diagnosis[]) => all.map(({ check, subject }) => `${check} ${subject}`);
-  assert.deepEqual([code, failover_ready, subjects(findings)], [0, true, subjects(ofRelease)]);
+  assert.deepEqual([code, failover_ready, findings], [0, true, []]);
   await mkdir(pathOf("c", "conf.d"));
   await createFile("c", "conf.d/1.conf", `Shared_Preload_Libraries ' plpgsql , "$libdir/pg_replic\\141.so"' # 'x'\r\n`);
   const lines = [

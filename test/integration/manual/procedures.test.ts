@@ -9,7 +9,6 @@ import { bindir } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
-import { allChecksPassed } from "../../support/clean-doctor.js";
 
 /** The machines have no systemd, so this stops or starts the background process that `setup` uses instead. */
 const systemctl = `systemctl() { if [ $1 = enable ]; then pg_replica setup --yes; return; fi; pid=$(cat /run/pg_replica.pid); kill $pid; timeout 60 sh -c "while [ -e /proc/$pid ]; do sleep 0.1; done"; }`;
@@ -82,7 +81,7 @@ withMachines("the manual's procedures", () => {
     await expectReady(db1);
     db3.destroy();
     await type(db1, blocks("nodes", "A lost host")[0]);
-    assert.match(await join(db4, await newToken(db1)), new RegExp(`${allChecksPassed.source} on db1, db2, db4`));
+    assert.match(await join(db4, await newToken(db1)), new RegExp(`${/All checks passed/.source} on db1, db2, db4`));
   });
 
   test("the procedure for a point-in-time restore works on a tagged standby's backup", async () => {

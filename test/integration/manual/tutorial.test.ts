@@ -14,7 +14,6 @@ import { bindir, temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
-import { allChecksPassed } from "../../support/clean-doctor.js";
 import { commandsOf, expectSample } from "./tutorial.js";
 
 const names = ["db1", "db2", "db3"];
@@ -112,7 +111,7 @@ withMachines("the tutorial", () => {
   });
 
   test("commands need no options, as root or as postgres", async () => {
-    assert.match(await on("db2").run("pg_replica doctor --strict"), allChecksPassed);
+    assert.match(await on("db2").run("pg_replica doctor --strict"), /All checks passed/);
     assert.match(await on("db3").run("runuser -u postgres -- pg_replica token list"), /used .* db2,db3/);
     assert.match(await on("db3").run(`pg_replica list --host ${on("db1").address}`), /streaming/);
     await on("db1").waitForRows("SELECT current_setting('pg_replica.peers') ~ 'db1=.*db2=.*db3='", "t");

@@ -1,7 +1,6 @@
 /** Reads the commands of docs/tutorial.md, and compares its samples of output with the real output. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { allChecksPassed } from "../../support/clean-doctor.js";
 
 export interface TutorialCommand {
   readonly host: string;
@@ -29,7 +28,7 @@ function generalize(line: string): string {
   return line
     .replace(/pgr1\.\S+/, "TOKEN")
     .replace(/[\w./-]*\d[\w./-]*( (bytes|[kMG]?B)\b)?/g, "0")
-    .replace(allChecksPassed, "All checks passed")
+    .replace(/All checks passed/, "All checks passed")
     .replace("| leader", "| voter")
     .replace(/([ -])\1+/g, "$1")
     .trim();

@@ -9,7 +9,6 @@ import type { Engine } from "../../containers/engine.js";
 import { imageName } from "../../containers/image.js";
 import { readSidecarExample } from "../../containers/sidecar.js";
 import { bindir } from "../../harness/installation.js";
-import { allChecksPassed } from "../../support/clean-doctor.js";
 
 const password = `it's "$secret"`;
 const ran = (name: string) => `INSERT INTO scripts VALUES ('${name}');`;
@@ -68,7 +67,7 @@ export function testFirstStart(engine: () => Engine): void {
     assert.equal(await sql(c, "TABLE scripts"), "sql\ngz\nsourced\nexecuted");
     assert.doesNotMatch(b.log() + c.log(), /initdb\.d/);
     assert.doesNotMatch(a.log() + b.log() + c.log(), /^ {2}\w: nothing is listening/m);
-    for (const node of [a, b]) await node.waitForOutput("pg_replica doctor --strict", allChecksPassed);
+    for (const node of [a, b]) await node.waitForOutput("pg_replica doctor --strict", /All checks passed/);
   });
 
   it("the variables and server arguments apply to every node", async () => {

@@ -7,7 +7,6 @@ import { waitForHealthy } from "../../containers/cluster.js";
 import { Compose } from "../../containers/compose.js";
 import { withEngine } from "../../containers/engine.js";
 import { useImage } from "../../containers/use-image.js";
-import { allChecksPassed } from "../../support/clean-doctor.js";
 import { testFirstStart } from "./first-start.js";
 
 describe("the container image", withEngine, () => {
@@ -26,7 +25,7 @@ describe("the container image", withEngine, () => {
       await compose.query("CREATE TABLE IF NOT EXISTS marks AS SELECT 1 AS id");
       await waitForHealthy(nodes);
       for (const node of nodes) await node.waitForOutput("psql -U postgres -Atc 'TABLE marks'", /^1$/);
-      await nodes[0].waitForOutput("pg_replica doctor --strict", allChecksPassed);
+      await nodes[0].waitForOutput("pg_replica doctor --strict", /All checks passed/);
       await pooler.checkHealth();
 
       const primary = await compose.query("SHOW pg_replica.node_id");
