@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the drills in test/drills, which CI leaves out: the packages, the advice of doctor, the image, and real applications. Needs root.
+# Runs the drills in test/drills, which CI leaves out: the packages, the advice of doctor, the image, real applications, and ARM64. Needs root.
 #   scripts/drills.sh            all of them
 #   scripts/drills.sh NAME...    files or folders of test/drills, without the extension
 set -euo pipefail
@@ -24,6 +24,7 @@ plan_program systemd-nspawn systemd-container
 plan_debian_packages gpg gpg-agent gpgv apt-utils
 prepare_build
 [[ ${files[*]} != */image/* ]] || scripts/test-tools/container-tools.sh >/dev/null
+[[ ${files[*]} != */arm64* ]] || scripts/test-tools/arm64.sh >/dev/null
 if [[ ${files[*]} = */ansible* ]]; then
   scripts/test-tools/ansible.sh >/dev/null
   scripts/test-tools/ansible.sh --newest >/dev/null

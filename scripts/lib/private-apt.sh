@@ -1,10 +1,12 @@
 # Reads other Debian releases from the mirror that apt is configured with. The package lists are kept in the directory $work.
+# $apt_architecture chooses another architecture than this machine's.
 # shellcheck shell=bash disable=SC2154
 
 # private_apt get|cache ARGUMENT...
 private_apt() {
   LC_ALL=C "apt-$1" -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=- -o Dir::State::Lists="$work/lists" \
     -o Dir::State::Status=/dev/null -o Dir::Cache="$work/cache" -o Dir::Cache::pkgcache=pkgcache.bin \
+    ${apt_architecture:+-o APT::Architecture="$apt_architecture" -o APT::Architectures="$apt_architecture"} \
     -o Acquire::Languages=none -o Acquire::Retries=2 -o APT::Sandbox::User="$(id -un)" "${@:2}"
 }
 
