@@ -87,7 +87,10 @@ function withinLag(view: NodeView, query: ReplicaQuery): boolean {
 }
 
 export function isBalancedReplica(view: NodeView, query: ReplicaQuery): boolean {
-  return isReplica(view, query) && !view.self.tags.noloadbalance && ownMember(view)?.maintenance === undefined;
+  const own = ownMember(view);
+  // Its indexes were built in the primary's order, so they can miss rows here.
+  const sortsDifferently = own?.mismatches?.some(({ facts }) => facts?.sortsDifferently);
+  return isReplica(view, query) && !view.self.tags.noloadbalance && own?.maintenance === undefined && !sortsDifferently;
 }
 
 /** Returns this node's member record. */

@@ -5,6 +5,7 @@ import { hasCaughtUp } from "../../control/failover/quorum/set-change.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { CommandBody, Outcome } from "../../control/state/entries.js";
 import type { Member } from "../../control/state/member.js";
+import { architectureKey } from "../../control/values/architecture.js";
 import { formatToken } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RpcCaller, RpcRequest, RpcResponse } from "../../transport/types.js";
@@ -28,6 +29,8 @@ export interface RpcServerContext {
   readonly hasCaughtUp?: (id: NodeId) => boolean;
   /** True if a copy of the member would be incomplete. */
   readonly lacksVolume?: (id: NodeId) => boolean;
+  /** Undefined if it is unknown, or if no index depends on it. */
+  readonly architecture?: (id: NodeId) => string | undefined;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
   readonly command: (caller: Caller, name: string, args: Args) => Promise<unknown>;
 }
@@ -46,6 +49,7 @@ export function rpcContext(
     isAlive: (id) => gossipTable.isAlive(id),
     hasCaughtUp: (id) => hasCaughtUp({ state: state(), gossip, now: clock.now() }, id),
     lacksVolume: (id) => gossip.get(id)?.gossip.facts?.lacksVolume === true,
+    architecture: (id) => gossip.get(id)?.gossip.collations?.[architectureKey],
     mayLive: (id) => gossipTable.mayLive(id),
     submit,
     command,
@@ -121,7 +125,7 @@ function livingNamesake(
   return others.find(({ id }) => id === selfId || mayLive(id)) ?? null;
 }
 
-function clusterInfo({ state, selfId, isAlive, hasCaughtUp, lacksVolume }: RpcServerContext): unknown {
+function clusterInfo({ state, selfId, isAlive, hasCaughtUp, lacksVolume, architecture }: RpcServerContext): unknown {
   const holder = state.members.find(
     (member) => member.id === (state.standby ? state.standby.leader : state.lastGranted?.holder),
   );
@@ -129,6 +133,7 @@ function clusterInfo({ state, selfId, isAlive, hasCaughtUp, lacksVolume }: RpcSe
     clusterId: state.clusterId,
     systemIdentifier: state.systemIdentifier,
     serverMajor: state.serverMajor,
+    architecture: architecture?.(holder?.id ?? selfId),
     leaseMs: state.leaseMs,
     primary: holder === undefined ? null : { name: holder.name, dsn: holder.dsn },
     token: state.phase.kind === "steady" && state.current !== null ? formatToken(state.current) : null,

@@ -128,7 +128,7 @@ async function joinCluster(container: Container, terminal: Terminal): Promise<bo
   if (hasOwnDatabase) throw foreignDatabase(pgdata, "the other nodes already have a cluster");
   const plan = await enroll(container, token);
   replaceFileDurably(progressFile(pgdata), "join");
-  await createDataDirectory(plan, {}, terminal);
+  await createDataDirectory(plan, { allowOtherArchitecture: container.allowOtherArchitecture }, terminal);
   includeArguments(pgdata);
   removeFileDurably(progressFile(pgdata));
   return true;

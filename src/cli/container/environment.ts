@@ -31,6 +31,7 @@ export interface Container {
   readonly database: NewDatabase;
   /** Join again after a removal. */
   readonly readmits: boolean;
+  readonly allowOtherArchitecture: boolean;
 }
 
 export interface NewDatabase {
@@ -124,6 +125,7 @@ export function readContainer(environment: Environment, bindir: string): Contain
       initdbArguments: [...localeArguments(environment, initdbArguments), ...initdbArguments],
     },
     readmits: read("PG_REPLICA_READMIT", "off", onOrOff),
+    allowOtherArchitecture: read("PG_REPLICA_ALLOW_OTHER_ARCHITECTURE", "off", onOrOff),
   };
 }
 

@@ -2,6 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { chmodSync, existsSync, statSync } from "node:fs";
+import { machine } from "node:os";
 import { join } from "node:path";
 import * as v from "valibot";
 import { bracketed, splitAddress } from "../../control/diagnosis/view.js";
@@ -25,6 +26,7 @@ import { CliError, describeError, exitCodeOf, exitCodes } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
+import { requireSameArchitecture } from "./architecture.js";
 import { findBindir } from "./bindir.js";
 import { requireIncludes, useOwnPaths } from "./cloned-paths.js";
 import { secretBeside, withCopiedSecret } from "./cluster-secret.js";
@@ -51,6 +53,7 @@ export type JoinFlags = NodeFlags & {
   readonly cloneCommand?: string;
   readonly cloneFallback?: boolean;
   readonly fromRepository?: boolean;
+  readonly allowOtherArchitecture?: boolean | undefined;
   /** Lets `setup` add the configuration files that the clone lacks. */
   readonly afterClone?: () => Promise<void>;
 };
@@ -59,6 +62,7 @@ const clusterInfoSchema = v.object({
   clusterId: v.string(),
   systemIdentifier: v.string(),
   serverMajor: v.number(),
+  architecture: v.optional(v.string()),
   leaseMs: v.number(),
   primary: v.nullable(v.object({ name: v.string(), dsn: v.string() })),
   /** The token of the writable primary. */
@@ -123,6 +127,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
   const { primary } = info;
   const flags = withReplicationUser(asked, primary?.dsn ?? "", terminal);
   checkJoin(flags, info, await serverMajor(bindir));
+  if (!flags.allowOtherArchitecture) requireSameArchitecture(info.architecture, machine());
   if (flags.cloneFallback === true && flags.cloneCommand === undefined) {
     throw new CliError("bad-usage", "--clone-fallback requires --clone-command");
   }

@@ -67,3 +67,8 @@ export function withDataDirectory(command: Command): Command {
     .option("--bindir <directory>", "directory of the PostgreSQL executables (default: detected)")
     .requiredOption("-D, --pgdata <directory>", "data directory", process.env.PGDATA || undefined);
 }
+
+export const otherArchitectureOption = new Option(
+  "--allow-other-architecture",
+  "join although the primary has another CPU architecture, on which some indexes depend",
+);

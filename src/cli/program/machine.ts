@@ -10,7 +10,14 @@ import type { LeaveFlags } from "../leave/leave.js";
 import { withInitdbOptions } from "../node/initdb-options.js";
 import { setting } from "../node/node-options.js";
 import { movedPeers, nodeId, siteName } from "../node/peers.js";
-import { agentOf, type TargetFlags, withChange, withFormat, withTarget } from "../options/options.js";
+import {
+  agentOf,
+  otherArchitectureOption,
+  type TargetFlags,
+  withChange,
+  withFormat,
+  withTarget,
+} from "../options/options.js";
 import { absolutePath } from "../options/paths.js";
 import { seconds, transferRate, wholeNumber } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
@@ -96,6 +103,7 @@ function addSetup(program: Command, terminal: Terminal): void {
     )
     .option("--set <name=value>", "set a server parameter (can be repeated)", setting)
     .option("--no-memory-sizing", "keep PostgreSQL's memory settings instead of sizing them for this machine")
+    .addOption(otherArchitectureOption)
     .option("--max-rate <rate>", "maximum rate of the clone per second, such as 50MB (default: no limit)", transferRate)
     .option("--timeout <seconds>", "how long to wait for the started node without progress", seconds(1, 86_400), 120)
     .option("--no-token", "do not create and print a join token for the next nodes")

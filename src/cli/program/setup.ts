@@ -7,7 +7,7 @@ import { withInitdbOptions } from "../node/initdb-options.js";
 import type { JoinFlags } from "../node/join.js";
 import { addNodeOptions, authMethod, type NodeFlags } from "../node/node-options.js";
 import { nodeId } from "../node/peers.js";
-import { withDataDirectory } from "../options/options.js";
+import { otherArchitectureOption, withDataDirectory } from "../options/options.js";
 import { seconds, transferRate, wholeNumber } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
 import { superviseNode } from "./service.js";
@@ -49,6 +49,7 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
         "clone the newest backup instead of the primary; resumes if interrupted",
       ).conflicts(["cloneCommand", "maxRate"]),
     )
+    .addOption(otherArchitectureOption)
     .option("--wait <seconds>", "how long to retry if the cluster is not available yet", seconds(0, 86_400), 0)
     .option(superviseFlag, superviseText)
     .action(async (flags: JoinFlags & SuperviseFlag) => {

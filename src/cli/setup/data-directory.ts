@@ -33,6 +33,7 @@ const joinRetrySeconds = 30;
 
 export interface DataSource {
   readonly maxRate?: number | undefined;
+  readonly allowOtherArchitecture?: boolean | undefined;
   /** For a standby. */
   readonly fromRepository?: boolean | undefined;
   /** For a first node. */
@@ -110,11 +111,17 @@ export function hasDatabase(pgdata: string): boolean {
 async function joinCluster(
   plan: Plan,
   cluster: ClusterFacts,
-  { maxRate, fromRepository = false }: DataSource,
+  { maxRate, fromRepository = false, allowOtherArchitecture }: DataSource,
   terminal: Terminal,
 ) {
   const { from, inherited, primaryDsn } = await askCluster(cluster);
-  const options = { from, fromRepository, wait: joinRetrySeconds, ...(maxRate === undefined ? {} : { maxRate }) };
+  const options = {
+    from,
+    fromRepository,
+    allowOtherArchitecture,
+    wait: joinRetrySeconds,
+    ...(maxRate === undefined ? {} : { maxRate }),
+  };
   if (plan.adopt) {
     await runJoin({ ...nodeFlags(plan, cluster, await obsoleteLists(plan)), ...options }, terminal);
     return;

@@ -12,6 +12,7 @@ export interface SetupFlags {
   readonly proxies?: boolean;
   readonly restore?: boolean;
   readonly fromRepository?: boolean;
+  readonly allowOtherArchitecture?: boolean;
   readonly replaceCertificate?: boolean;
   readonly name?: string;
   readonly nodeId?: string;

@@ -189,6 +189,7 @@ async function createNode(run: Run, needsCredentials: boolean) {
       kind: "data",
       plan,
       maxRate: flags.maxRate,
+      allowOtherArchitecture: flags.allowOtherArchitecture,
       fromRepository: flags.fromRepository,
       restore,
     });

@@ -10,6 +10,7 @@ import { lastingLagBytes } from "../peers/lasting-lag.js";
 import type { ControlState } from "../state/control-state.js";
 import type { Member } from "../state/member.js";
 import { currentHolder } from "../state/queries.js";
+import { architectureKey } from "../values/architecture.js";
 import { describeFinding, type Finding, findingOf, isProblem, warning } from "../values/findings.js";
 import type { Lsn } from "../values/lsn.js";
 import { lsnDifference } from "../values/lsn.js";
@@ -107,7 +108,7 @@ function withoutDigest({ digest: _digest, ...status }: NonNullable<Gossip["confi
 
 const mismatchFixes = {
   address: "Give each node its own address in pg_replica.peers and pg_replica.advertise_dsn.",
-  collation: "Install the same collation library version on every node.",
+  collation: "Use the same architecture and collation library version on every node.",
   streaming: "Check the network path from the primary and this node's disk.",
   generation: "The server starts by itself once the cause is gone. See pg_replica operation show.",
   clock: "Synchronize the clocks, for example with NTP.",
@@ -151,6 +152,9 @@ function collationProblem(own: CollationVersions | undefined, primary: Collation
   if (own === undefined || primary === undefined) return null;
   const other = differingLibraries(own, primary);
   if (other.length === 0) return null;
+  if (other.includes(architectureKey)) {
+    return `has the architecture ${own[architectureKey]} and not ${primary[architectureKey]} as the primary does: as primary it would need a REINDEX of indexes over text`;
+  }
   const differences = other.map((library) => `${library} ${own[library]} and not ${primary[library]}`).join(", ");
   return `sorts text by ${differences} as the primary does: as primary it would need a REINDEX of indexes over text`;
 }

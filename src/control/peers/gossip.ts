@@ -43,7 +43,8 @@ const switchoverSchema = s.openObject({
 export type SwitchoverProgress = s.Infer<typeof switchoverSchema>;
 
 /**
- * Maps each collation library in use ("libc", "ICU") to its version on this node. Empty if unknown or only C is used.
+ * Maps each collation library in use ("libc", "ICU") to its version on this node, and `architectureKey` to its CPU if
+ * indexes depend on that. Empty if unknown.
  */
 const collationsSchema = s.record(s.longText);
 export type CollationVersions = s.Infer<typeof collationsSchema>;

@@ -2,6 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type { CollationVersions } from "../../control/peers/gossip.js";
+import { architectureKey, architectureOf } from "../../control/values/architecture.js";
 import type { Row, Session, Statements } from "../access/types.js";
 import type { PendingRestart } from "../observation.js";
 import { readPendingRestart } from "./pending-restart.js";
@@ -74,15 +75,17 @@ WHERE c.collprovider = 'c' AND c.collcollate !~* '^(C|POSIX)(\\.|$)' AND pg_coll
  * (https://wiki.postgresql.org/wiki/Locale_data_changes).
  */
 async function readCollationVersions(statements: Statements): Promise<CollationVersions> {
-  const [server] = await statements.query<{ version: number }>(
-    "SELECT current_setting('server_version_num')::int AS version",
+  const [server] = await statements.query<{ version: number; machine: string | null }>(
+    "SELECT current_setting('server_version_num')::int AS version, substring(version() from ' on (\\w+)-') AS machine",
   );
-  const rows = await statements.query<ProviderRow>(
-    (server?.version ?? 0) >= 150_000 ? collationsSql : collationsSqlBefore15,
-  );
+  const { version = 0, machine } = server ?? {};
+  const rows = await statements.query<ProviderRow>(version >= 150_000 ? collationsSql : collationsSqlBefore15);
   const known = rows.flatMap(({ provider, version }) => {
     const library = libraries[provider];
     return library === undefined ? [] : [[library, version] as const];
   });
-  return Object.fromEntries(known);
+  return {
+    ...Object.fromEntries(known),
+    ...(machine && version < 180_000 && { [architectureKey]: architectureOf(machine) }),
+  };
 }

@@ -1,7 +1,9 @@
-// The collation library versions that the agent observes.
+// The collation library versions and the architecture that the agent observes.
 // @postgres 14 18
 import assert from "node:assert/strict";
+import { machine } from "node:os";
 import { after, it } from "node:test";
+import { architectureOf } from "../../../src/control/values/architecture.js";
 import { major } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { ServerGroup } from "./servers.js";
@@ -12,7 +14,9 @@ after(() => cluster.close());
 it("a server reports the version of the collation library that its databases use", async () => {
   const server = await cluster.primaryNode();
   const local = server.local();
-  assert.deepEqual((await local.observe()).collations, {}, "with C alone nothing depends on a library");
+  const cpu = major < 18 ? { architecture: architectureOf(machine()) } : {};
+  await waitFor("the first reading", async () => major >= 18 || "architecture" in (await local.observe()).collations);
+  assert.deepEqual((await local.observe()).collations, cpu, "with C alone nothing depends on a library");
   if (major < 15) return;
   await server.query("CREATE DATABASE icu TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en' LOCALE 'C'");
   const version = await server.text(
@@ -20,5 +24,5 @@ it("a server reports the version of the collation library that its databases use
   );
   await server.query("SELECT pg_reload_conf()");
   await waitFor("the agent to observe ICU", async () => "ICU" in (await local.observe()).collations);
-  assert.deepEqual((await local.observe()).collations, { ICU: version });
+  assert.deepEqual((await local.observe()).collations, { ICU: version, ...cpu });
 });

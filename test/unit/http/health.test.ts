@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { findingOf, warning } from "../../../src/control/values/findings.js";
 import type { NodeView } from "../../../src/control/view/node-view.js";
 import { clusterBody } from "../../../src/http/bodies.js";
 import { renderMetrics } from "../../../src/http/metrics.js";
@@ -298,4 +299,10 @@ test("a node that lacks a volume receives no reads, but a primary still receives
   const noReads = { "/replica": 503, "/read-only": 503, "/async": 503, "/readiness": 503, "/health": 200 };
   await expectCodes(incomplete(standbyView()), noReads);
   await expectCodes(incomplete(primaryView()), { ...noReads, "/primary": 200 });
+});
+
+test("a standby whose indexes can miss rows is offered for no reads, but does not hold up a rolling update", async () => {
+  const mismatches = [findingOf({ sortsDifferently: true }, warning("collation", "b", "b sorts differently", ""))];
+  const view = standbyView({ members: [fakeMember(1, "a"), fakeMember(2, "b", { mismatches })] });
+  await expectCodes(view, { "/replica": 503, "/read-only": 503, "/async": 503, "/readiness": 200 });
 });

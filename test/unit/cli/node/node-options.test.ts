@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { requireSameArchitecture } from "../../../../src/cli/node/architecture.js";
 import { type ClusterInfo, checkJoin, requireWholeSource } from "../../../../src/cli/node/join.js";
 import {
   hbaLines,
@@ -86,6 +87,15 @@ test("join refuses another major version and the name of a running node", () => 
   assert.throws(() => checkJoin({ nodeId: "a" }, info, 15), /node "a" is already running at 10\.0\.0\.1:7400/);
   checkJoin({ nodeId: "b" }, info, 15);
   checkJoin({ nodeId: "c" }, info, 15);
+});
+
+test("join refuses another architecture only where indexes depend on it", () => {
+  assert.throws(() => requireSameArchitecture("x86", "aarch64"), {
+    message: /architecture ARM and the primary has x86/,
+    hint: /--allow-other-architecture/,
+  });
+  for (const machine of ["x86_64", "i686"]) requireSameArchitecture("x86", machine);
+  requireSameArchitecture(undefined, "aarch64");
 });
 
 test("join refuses to copy a node that lacks a volume", () => {

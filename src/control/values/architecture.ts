@@ -1,0 +1,13 @@
+/**
+ * Before PostgreSQL 18, indexes such as pg_trgm's depend on whether the CPU's `char` is signed, so a copy on another
+ * architecture can miss rows. The architecture is therefore compared like the version of a collation library.
+ */
+
+/** Its key among the collation versions. */
+export const architectureKey = "architecture";
+
+/** @param machine as in `uname -m`. A system can run the 32-bit programs of its family, so those count as the same. */
+export function architectureOf(machine: string): string {
+  if (/^(x86_64|amd64|i\d86)$/.test(machine)) return "x86";
+  return /^(aarch64|arm)/.test(machine) ? "ARM" : machine.replace(/^powerpc/, "ppc");
+}
