@@ -108,9 +108,14 @@ async function talk(wire: Wire, random: Random): Promise<FuzzOutcome> {
   if (challenge === undefined || wire.ended) return "refused";
   wire.emit("data", send(dialer.receive(challenge) as object, damagedTurn === 1, random));
   if (wire.ended) return "refused";
+  const cipher = dialer.createCipher();
+  const damageRate = random.pick([0.03, 0.3, 0.3]);
   for (let count = 0; count < mostFrames && !wire.ended; count++) {
     const frame = random.pick(isMember ? memberFrames : rpcFrames);
-    wire.emit("data", send(frame, random.chance(0.3), random));
+    const bytes = send(frame, random.chance(damageRate), random);
+    // Damage before the encryption reaches the parsers, and damage after it must not.
+    const encrypted = cipher?.encrypt(bytes) ?? bytes;
+    wire.emit("data", random.chance(0.02) ? damageBytes(encrypted, random) : encrypted);
   }
   return wire.ended ? (handedOn > 0 ? "prefix" : "refused") : "whole";
 }

@@ -1,9 +1,11 @@
 /** A socket that carries frames. It decodes input, bounds the send queue, and ends exactly once. */
 
 import type { Socket } from "node:net";
+import { TLSSocket } from "node:tls";
 import { getSystemErrorMap } from "node:util";
 import { describeError } from "../control/errors.js";
 import type { Gossip } from "../control/peers/gossip.js";
+import type { FrameCipher } from "./frame-cipher.js";
 import { encodeFrame, FrameError, FrameReader } from "./frames.js";
 import { GossipStream } from "./gossip-stream.js";
 import { type Denial, HandshakeError } from "./handshake.js";
@@ -32,6 +34,8 @@ interface Waiting {
    */
   readonly droppable: boolean;
   readonly isGossip?: true;
+  /** Applied only when the frame is written, because a dropped frame must not use up a nonce. */
+  readonly cipher: FrameCipher | null;
 }
 
 const keepAliveMs = 5000;
@@ -82,6 +86,11 @@ export class Connection {
     this.#reader.limitBytes = bytes;
   }
 
+  /** Encrypts all later frames in both directions, unless TLS does. */
+  encryptWith(cipher: FrameCipher | null): void {
+    if (!(this.#socket instanceof TLSSocket)) this.#reader.cipher = cipher;
+  }
+
   get waitingBytes(): number {
     return this.#waitingBytes;
   }
@@ -96,11 +105,12 @@ export class Connection {
   }
 
   sendBytes(bytes: Buffer, droppable: boolean): void {
-    this.#enqueue({ bytes, droppable });
+    this.#enqueue({ bytes, droppable, cipher: this.#reader.cipher });
   }
 
   sendGossip(gossip: Gossip): void {
-    this.#enqueue({ bytes: encodeFrame(this.gossip.encode(gossip)), droppable: true, isGossip: true });
+    const bytes = encodeFrame(this.gossip.encode(gossip));
+    this.#enqueue({ bytes, droppable: true, isGossip: true, cipher: this.#reader.cipher });
   }
 
   #enqueue(frame: Waiting): void {
@@ -137,7 +147,7 @@ export class Connection {
   #finish(ending: Ending, last: object | null): void {
     this.#flush();
     const bytes = last === null || this.#ended ? null : encodeFrame(last);
-    if (bytes !== null) this.#socket.end(bytes);
+    if (bytes !== null) this.#socket.end(this.#reader.cipher?.encrypt(bytes) ?? bytes);
     this.#end(ending, bytes?.length);
   }
 
@@ -161,7 +171,6 @@ export class Connection {
     while (!this.#full) {
       const next = this.#takeNext();
       if (next === null) return;
-      this.#waitingBytes -= next.length;
       this.#full = !this.#socket.write(next);
     }
   }
@@ -174,9 +183,11 @@ export class Connection {
       bytes += waiting[count]!.bytes.length;
       if (count > 0 && bytes > smallBytes) break;
     }
-    const taken = waiting.splice(0, count);
-    if (taken.length <= 1) return taken[0]?.bytes ?? null;
-    return Buffer.concat(taken.map(({ bytes }) => bytes));
+    const taken = waiting.splice(0, count).map(({ bytes, cipher }) => {
+      this.#waitingBytes -= bytes.length;
+      return cipher?.encrypt(bytes) ?? bytes;
+    });
+    return taken.length <= 1 ? (taken[0] ?? null) : Buffer.concat(taken);
   }
 
   #receive(chunk: Buffer): void {

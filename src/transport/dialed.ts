@@ -179,6 +179,7 @@ export class DialedConnection {
     if (proof === null) {
       clearTimeout(this.#timer);
       connection.frameLimitBytes = maxFrameBytes;
+      connection.encryptWith(this.dialer.createCipher());
       this.stage = "established";
       this.#events.onEstablished();
     } else if (this.#events.isNeeded()) {

@@ -1,5 +1,6 @@
 /** Frames: 4 bytes length (big-endian), then that many bytes of JSON. The length is checked before any allocation. */
 import { describeError } from "../control/errors.js";
+import type { FrameCipher } from "./frame-cipher.js";
 
 export const maxFrameBytes = 16 * 1024 * 1024;
 /** The frame size limit for a peer that has not authenticated. */
@@ -31,6 +32,8 @@ export function encodeFrame(value: object): Buffer {
 /** Splits a stream into frames. After a {@link FrameError}, the rest of the stream is unusable. */
 export class FrameReader {
   limitBytes = maxHandshakeFrameBytes;
+  /** Applies from the next frame on. */
+  cipher: FrameCipher | null = null;
   #chunks: Buffer[] = [];
   #bytes = 0;
   #started = false;
@@ -61,7 +64,7 @@ export class FrameReader {
     if (this.#bytes < 4) return undefined;
     const length = this.#peek(4).readUInt32BE(0);
     if (!this.#started) this.#checkFirst(length);
-    if (length > this.limitBytes) {
+    if (length > this.limitBytes + (this.cipher?.overheadBytes ?? 0)) {
       throw new FrameError(`declares a frame of ${length} bytes, more than the ${this.limitBytes} allowed here`);
     }
     if (length < 2) throw new FrameError(`declares a frame of ${length} bytes`);
@@ -71,8 +74,10 @@ export class FrameReader {
     this.#chunks = rest.length === 0 ? [] : [rest];
     this.#bytes = rest.length;
     this.#started = true;
+    const body = all.subarray(4, 4 + length);
+    const json = this.cipher?.decrypt(body) ?? body;
     try {
-      return JSON.parse(all.toString("utf8", 4, 4 + length)) as unknown;
+      return JSON.parse(json.toString()) as unknown;
     } catch {
       throw new FrameError("sent a frame that is not JSON");
     }

@@ -13,12 +13,13 @@
  * The knock is an HMAC over the hello. A peer without a valid knock gets no reply and so learns nothing. A knock can be
  * replayed, so authentication rests on the proofs. They cover both nonces, both identities and the sender's role, which
  * defeats reflection and replay. The secret is never sent. During rotation an acceptor has several secrets, and the
- * knock selects one. Without TLS, frames after the handshake are not authenticated, so use TLS on untrusted networks.
+ * knock selects one. Without TLS, later frames are encrypted with keys from the secret (frame-cipher.ts).
  */
 
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import * as v from "valibot";
 import { protocols } from "../control/consensus/protocol.js";
+import { FrameCipher } from "./frame-cipher.js";
 import type { PeerIdentity, ProtocolRange } from "./types.js";
 
 /** This text comes from unauthenticated peers and is logged, so it must not contain newlines or terminal controls. */
@@ -132,6 +133,19 @@ function makeProof(secret: Uint8Array | null, role: ProofOf, transcript: Transcr
   ]);
 }
 
+const firstEncryptingProtocol = 6;
+
+/** The proofs cover the announced versions, so nobody in between can prevent the encryption. A stream encrypts its own records. */
+function frameCipher(
+  secret: Uint8Array | null,
+  role: "dialer" | "acceptor",
+  transcript: Transcript,
+): FrameCipher | null {
+  const isSupported = transcript.protocols.every(([newest]) => newest >= firstEncryptingProtocol);
+  if (secret === null || !isSupported || transcript.stream !== undefined) return null;
+  return new FrameCipher(makeProof(secret, "session", transcript), role);
+}
+
 interface Knock {
   readonly dialer: PeerIdentity;
   readonly to: number;
@@ -242,6 +256,11 @@ export class Dialer {
     return makeProof(this.#options.secret, "session", this.#transcript!);
   }
 
+  /** Call this once, when the handshake is complete. */
+  createCipher(): FrameCipher | null {
+    return frameCipher(this.#options.secret, "dialer", this.#transcript!);
+  }
+
   /** @throws HandshakeError */
   receive(frame: unknown): object | null {
     return this.#transcript === null ? this.#onChallenge(frame) : this.#onOutcome(frame, this.#transcript);
@@ -339,6 +358,11 @@ export class Acceptor {
 
   get sessionKey(): string {
     return makeProof(this.secret, "session", this.#transcript!);
+  }
+
+  /** Call this once, when the handshake is complete. */
+  createCipher(): FrameCipher | null {
+    return frameCipher(this.secret, "acceptor", this.#transcript!);
   }
 
   #onHello(frame: unknown): { reply: object; done: boolean } {

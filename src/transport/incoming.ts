@@ -171,6 +171,7 @@ export class IncomingLink {
     const { reply, done } = this.#acceptor.receive(frame);
     this.#connection.send(reply);
     if (!done) return;
+    this.#connection.encryptWith(this.#acceptor.createCipher());
     clearTimeout(this.#deadline);
     const peer = this.#acceptor.peer!;
     if (peer.id === 0) {

@@ -1,6 +1,6 @@
 /**
- * Encodes table data for a member. Without TLS, frames are neither encrypted nor authenticated, although replication
- * may be. The data is then encrypted with a key derived from the cluster's secret.
+ * Encodes table data for a member. Without TLS, a connection with a member of 0.9.0 is not encrypted, although replication
+ * may be. The data is therefore encrypted with a key derived from the cluster's secret.
  */
 import { createCipheriv, createDecipheriv, createHmac, randomBytes } from "node:crypto";
 import { type PeerCredentials, presented } from "./credentials.js";

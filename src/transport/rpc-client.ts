@@ -40,7 +40,10 @@ export function rpcRequest(options: RpcClientOptions, request: RpcRequest): Prom
         }
         const reply = dialer.receive(frame);
         welcome = reply === null;
-        if (welcome) connection.frameLimitBytes = maxFrameBytes;
+        if (welcome) {
+          connection.frameLimitBytes = maxFrameBytes;
+          connection.encryptWith(dialer.createCipher());
+        }
         connection.send(reply ?? request);
       },
       onEnd(ending) {

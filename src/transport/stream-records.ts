@@ -12,17 +12,18 @@ const maxRecordBytes = 1024 * 1024;
 const batchBytes = 4 * maxRecordBytes;
 /** The agent's malloc maps new pages for any larger output of a cipher, which takes longer than the cipher itself. */
 const sliceBytes = 28 * 1024;
-const cipherName = "aes-256-gcm";
-const lengthBytes = 4;
-const tagBytes = 16;
+export const cipherName = "aes-256-gcm";
+export const lengthBytes = 4;
+export const tagBytes = 16;
 
-function bigEndian(value: number, size: number): Buffer {
+export function bigEndian(value: number, size: number): Buffer {
   const bytes = Buffer.alloc(size);
-  bytes.writeUInt32BE(value, size - 4);
+  const width = Math.min(size, 6);
+  bytes.writeUIntBE(value, size - width, width);
   return bytes;
 }
 
-const nonceOf = (record: number) => bigEndian(record, 12);
+export const nonceOf = (record: number) => bigEndian(record, 12);
 
 let nowhere: MessagePort | undefined;
 
