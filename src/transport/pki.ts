@@ -18,6 +18,8 @@ const nodeLifetimeMs = 365 * dayMs;
 /** A new certificate must already be valid on a node whose clock is behind. */
 const backdateMs = dayMs;
 const opensslTimeoutMs = 20_000;
+const requestConfig = "[req]\ndistinguished_name = name\n[name]\n";
+const placeholderSubject = "CN=pg_replica placeholder";
 
 /** What a node's certificate attests: agents check the name, and libpq checks the host. */
 export interface Subject {
@@ -70,8 +72,9 @@ export function findIssuer(ca: string, caKey: string): X509Certificate | undefin
 
 /** Returns a certificate signing request. Only its public key is used; the issuer sets the names. */
 export function createRequest(keyFile: string): Promise<string> {
-  const config = "[req]\ndistinguished_name = name\n[name]\n";
-  return openssl(["req", "-new", "-config", "config", "-key", keyFile, "-subj", "/CN=request"], { config });
+  return openssl(["req", "-new", "-config", "config", "-key", keyFile, "-subj", "/CN=request"], {
+    config: requestConfig,
+  });
 }
 
 /** Returns a self-signed CA certificate for the key. @param endorsements see endorsement.ts */
@@ -88,6 +91,33 @@ export async function createAuthority(keyFile: string, endorsements: readonly st
     issuer: null,
     keyFile,
   });
+}
+
+/** Returns a self-signed certificate that serves only to encrypt. It names no host, and nobody is meant to verify it. */
+export async function createPlaceholder(): Promise<{ cert: string; key: string }> {
+  const args = [
+    ...[
+      "req",
+      "-x509",
+      "-config",
+      "config",
+      "-subj",
+      `/${placeholderSubject}`,
+      "-days",
+      String(authorityLifetimeMs / dayMs),
+    ],
+    ...["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", "-"],
+  ];
+  const pem = await openssl(args, { config: requestConfig });
+  const start = pem.indexOf("-----BEGIN CERTIFICATE-----");
+  return { key: pem.slice(0, start), cert: pem.slice(start) };
+}
+
+/** True if the file holds a result of `createPlaceholder`. */
+export function isPlaceholderFile(file: string): Promise<boolean> {
+  return readText(file)
+    .then((pem) => parseCertificates(pem)[0]?.subject === placeholderSubject)
+    .catch(() => false);
 }
 
 export async function issueCertificate(

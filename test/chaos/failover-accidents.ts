@@ -17,7 +17,7 @@ import type { Accident, Scene } from "./accidents.js";
 import { rollOut } from "./file-edits.js";
 import { waitForProcesses } from "./processes.js";
 
-/** The nodes must use TLS with each other from now on, although their connection strings name no sslmode. */
+/** The operator installs a certificate, and rejects the nodes' logins without TLS. */
 export async function tlsOnly({ cluster }: Scene): Promise<Accident> {
   const authority = new Authority();
   const certified = authority.issue();

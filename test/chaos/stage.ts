@@ -76,6 +76,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
   const rotations = options.rotates ? new Rotations(directory) : null;
   const major = await serverMajor(findBindir(options.bindir));
   const cluster = await createCluster({
+    hasDefaultTls: true,
     directory: join(directory, "c"),
     bindir: options.bindir,
     names: options.names,

@@ -1,5 +1,6 @@
 // The only way to create a pg_replica cluster in the tests, the chaos runs and the benchmarks.
 import { createDemoCluster, DemoCluster, type DemoNode, type DemoOptions } from "../../src/cli/demo/demo-cluster.js";
+import { isLoopback } from "../../src/transport/addresses.js";
 import { bindir, major, temporaryDirectory } from "./installation.js";
 import { trackLog } from "./logs.js";
 import { replicationUser, SecureCluster } from "./secure-cluster.js";
@@ -10,6 +11,11 @@ import { backOff } from "./wait.js";
 export type ClusterOptions = Partial<DemoOptions> & {
   /** Use TLS and a replication role, as `setup` does. */
   readonly isSecure?: boolean;
+  /**
+   * Keeps the TLS that `init` gives nodes on a network. Otherwise a cluster that is not secure declines it, because the
+   * benchmarks compare it with servers that have none, and some tests of clients read the protocol.
+   */
+  readonly hasDefaultTls?: boolean;
   /** Changes the first node's data directory before its first start. */
   readonly afterInit?: (node: DemoNode) => Promise<void>;
 };
@@ -45,6 +51,11 @@ export async function createCluster(options: ClusterOptions = {}): Promise<DemoC
 
     override start(): Promise<void> {
       return countAsSetUp(() => super.start());
+    }
+
+    override nodeArguments(node: DemoNode): string[] {
+      const declinesTls = !(options.isSecure || options.hasDefaultTls || isLoopback(node.address));
+      return [...(declinesTls ? ["--set", "ssl=off"] : []), ...super.nodeArguments(node)];
     }
 
     protected override async init(node: DemoNode): Promise<void> {

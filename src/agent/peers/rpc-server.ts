@@ -138,6 +138,7 @@ function clusterInfo({ state, selfId, isAlive, hasCaughtUp, lacksVolume, archite
     primary: holder === undefined ? null : { name: holder.name, dsn: holder.dsn },
     token: state.phase.kind === "steady" && state.current !== null ? formatToken(state.current) : null,
     ...(state.standby && { isStandbyCluster: true }),
+    isFirstMembership: state.nextNodeId === state.members.length + 1,
     members: state.members.map(({ id, name, address, dsn, tags: { site } }) => {
       return {
         id,

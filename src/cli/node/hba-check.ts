@@ -3,7 +3,7 @@
  * Another server's pg_hba.conf cannot be read from here, so each login is attempted.
  */
 import { type ConnectionOptions, withConnection } from "../../postgres/client/connection.js";
-import { parseConninfo } from "../../postgres/client/conninfo.js";
+import { parseConninfo, requiresTls } from "../../postgres/client/conninfo.js";
 import { LoginError } from "../../postgres/client/login-error.js";
 import { hbaLine } from "./node-options.js";
 
@@ -71,6 +71,6 @@ async function missingLines(dsn: string): Promise<string[]> {
   const errors = [await tryLogin(dsn, {}), await tryLogin(dsn, { replication: "true" })];
   return ["all", "replication"].flatMap((database, index) => {
     const address = errors[index]?.clientAddress;
-    return address ? [hbaLine(database, user, address)] : [];
+    return address ? [hbaLine(database, user, address, requiresTls(dsn))] : [];
   });
 }

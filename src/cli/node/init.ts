@@ -32,6 +32,7 @@ import {
   requireReachable,
   stateDirectory,
 } from "./node-options.js";
+import { adoptWithTls, planServerTls, withTlsDsn, writeTlsFiles } from "./node-tls.js";
 import { parsePeers } from "./peers.js";
 import {
   holdsServer,
@@ -63,7 +64,8 @@ export async function runInit(
   if (asksForStandbyCluster(flags)) {
     refuseInitdbOptions(flags.initdb, "a standby cluster clones its upstream's database");
     await requireNoCluster(flags, credentials);
-    if (await initStandbyCluster({ ...flags, auth }, bindir, terminal)) terminal.print(nextSteps(flags, bindir));
+    if (await initStandbyCluster(withTlsDsn({ ...flags, auth }), bindir, terminal))
+      terminal.print(nextSteps(flags, bindir));
     return;
   }
   if (holdsServer(flags.pgdata)) {
@@ -71,15 +73,18 @@ export async function runInit(
     const { adoptDatabase, withExistingPaths } = await import("./adopt.js");
     const existing = await withExistingPaths({ ...flags, auth }, bindir);
     await requireNoCluster(existing, credentials);
-    if (await adoptDatabase(existing, bindir, terminal)) terminal.print(nextSteps(flags, bindir));
+    if (await adoptWithTls(existing, true, (node) => adoptDatabase(node, bindir, terminal)))
+      terminal.print(nextSteps(flags, bindir));
     return;
   }
   await requireEmpty(flags);
   await checkSuperuser(flags, auth);
-  const settings = nodeSettings(flags, true);
+  const node = withTlsDsn({ ...flags, auth });
+  const tls = await planServerTls(node, new Map());
+  const settings = { ...nodeSettings(node, true), ...tls.settings };
   await requireValidSettings(flags, { bindir, settings }, terminal);
   const role = planReplicationRole({ ...flags, auth });
-  const rules = await hbaLines({ ...flags, auth });
+  const rules = await hbaLines(node);
   await requireNoCluster(flags, credentials);
   if (auth === "cert" && !(settings.ssl && settings.ssl_ca_file)) {
     terminal.note("warning: with --auth cert, no node can connect until you set ssl and ssl_ca_file");
@@ -109,6 +114,7 @@ export async function runInit(
     noteProgress(role);
     await makeReplicationRole({ ...flags, auth }, { pgdata: flags.pgdata, bindir });
   }
+  writeTlsFiles(flags.pgdata, tls);
   reserveWorkers(join(flags.pgdata, "postgresql.conf"));
   writeNodeConfiguration(flags.pgdata, settings);
   await recordLimits(flags, bindir, noteProgress);

@@ -42,6 +42,7 @@ import {
   requireReachable,
   stateDirectory,
 } from "./node-options.js";
+import { adoptWithTls, enableTlsInClone, planJoinTls, withTlsDsn } from "./node-tls.js";
 import { parsePeers } from "./peers.js";
 import { holdsServer, refuseRoot, requireEmpty, requireValidSettings, serverMajor } from "./preconditions.js";
 
@@ -68,6 +69,8 @@ const clusterInfoSchema = v.object({
   /** The token of the writable primary. */
   token: v.nullable(v.string()),
   isStandbyCluster: v.optional(v.boolean()),
+  /** True if no member has ever been removed or replaced. */
+  isFirstMembership: v.optional(v.boolean()),
   members: v.array(
     v.object({
       id: v.number(),
@@ -125,9 +128,12 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
   if (!isHalfClone(asked.pgdata) && !isAdoption) await requireEmpty(asked);
   const info = await askCluster(asked);
   const { primary } = info;
-  const flags = withReplicationUser(asked, primary?.dsn ?? "", terminal);
-  checkJoin(flags, info, await serverMajor(bindir));
-  if (!flags.allowOtherArchitecture) requireSameArchitecture(info.architecture, machine());
+  const node = withReplicationUser(asked, primary?.dsn ?? "", terminal);
+  checkJoin(node, info, await serverMajor(bindir));
+  if (!node.allowOtherArchitecture) requireSameArchitecture(info.architecture, machine());
+  const tls = planJoinTls(node, info);
+  if (tls.kind === "plain") terminal.note(tls.warning);
+  const flags = tls.kind === "tls" && !isAdoption ? withTlsDsn(node) : node;
   if (flags.cloneFallback === true && flags.cloneCommand === undefined) {
     throw new CliError("bad-usage", "--clone-fallback requires --clone-command");
   }
@@ -136,7 +142,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
     refuseCommand(flags);
     const { adoptStandby, withExistingPaths } = await import("./adopt.js");
     const existing = await withExistingPaths(flags, bindir);
-    if (await adoptStandby(existing, bindir, info, terminal)) {
+    if (await adoptWithTls(existing, tls.kind === "tls", (standby) => adoptStandby(standby, bindir, info, terminal))) {
       await formatState(existing, info);
       terminal.print(nextSteps(flags, bindir));
     }
@@ -201,7 +207,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
     "pg_replica.failover_timeout_ms": String(info.leaseMs),
   });
   await makeMissingHbaFile(flags, await useOwnPaths(flags.pgdata, bindir, terminal), terminal);
-  const left = [...primarySettings.keys()].filter((name) => !(name in settings) && isForEachNode(name));
+  const left = [...primarySettings.keys()].filter((name) => !(name in settings) && isForEachNode(name, flags));
   if (left.length > 0) {
     terminal.note(
       `warning: pg_replica.conf on node "${source.name}" sets ${left.join(", ")}, but is not cloned; add the settings that this node needs to ${flags.pgdata}/pg_replica.conf`,
@@ -209,6 +215,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
   }
   await raiseLimits(flags.pgdata, bindir, [...left, ...Object.keys(flags.set)], terminal);
   await configureNewNode(flags, bindir, terminal);
+  await enableTlsInClone(flags);
   // A base backup has its WAL, so a hanging archive must not delay its start. PostgreSQL 13 could not turn the archive on again.
   if (isNewClone && (dataMajor(flags.pgdata) ?? 0) * 10_000 >= firstWithReloadableArchive)
     await leaveArchiveBeforeStart({
@@ -344,7 +351,8 @@ async function formatState(flags: JoinFlags, info: ClusterInfo, clonedUnder: str
 }
 
 /** Whether every node is likely to need the setting, unlike a node's name, files and ports. */
-function isForEachNode(setting: string): boolean {
+function isForEachNode(setting: string, { tlsDsn }: JoinFlags): boolean {
+  if (setting === "ssl" && tlsDsn !== undefined) return false;
   return !/^(?:pg_replica\.|primary_|synchronous_standby_names$)/.test(setting);
 }
 

@@ -6,7 +6,7 @@ import { isIP } from "node:net";
 import { resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import { describeError } from "../../control/errors.js";
-import { parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
+import { parseConninfo, requiresTls, withParameters } from "../../postgres/client/conninfo.js";
 import { withOwnLibrary } from "../../postgres/config/settings.js";
 import { parseInteger, parseList } from "../../postgres/config/start-settings.js";
 import { isSettingName, unquoteSetting } from "../../postgres/formats/config-file.js";
@@ -30,6 +30,8 @@ export interface NodeFlags {
   readonly httpPort: number;
   readonly listenAddresses: string;
   readonly advertiseDsn?: string;
+  /** Advertised in place of `advertiseDsn`, which remains the login to a server that has no TLS yet. See node-tls.ts. */
+  readonly tlsDsn?: string;
   readonly replicationUser?: string;
   readonly peers?: string;
   readonly failoverTimeoutMs: number;
@@ -66,7 +68,10 @@ export function addNodeOptions(command: Command): Command {
       8008,
     )
     .option("--listen-addresses <list>", "addresses to listen on", "*")
-    .option("--advertise-dsn <dsn>", "connection string that other nodes use to reach this server")
+    .option(
+      "--advertise-dsn <dsn>",
+      "connection string that other nodes use to reach this server (default sslmode: require, except on loopback)",
+    )
     .option(
       "--replication-user <role>",
       "non-superuser role for streaming and cloning (default: the user in --advertise-dsn)",
@@ -225,7 +230,7 @@ export function nodeSettings(flags: NodeFlags, bootstrap: boolean): Record<strin
     "pg_replica.http_port": String(flags.httpPort),
     "pg_replica.bootstrap": bootstrap ? "on" : "off",
     "pg_replica.failover_timeout_ms": String(flags.failoverTimeoutMs),
-    "pg_replica.advertise_dsn": flags.advertiseDsn ?? "",
+    "pg_replica.advertise_dsn": flags.tlsDsn ?? flags.advertiseDsn ?? "",
     ...(flags.replicationUser === undefined ? {} : { "pg_replica.replication_user": flags.replicationUser }),
     "pg_replica.secret_file": flags.secretFile ?? "",
     ...tlsSettings(flags),
@@ -262,8 +267,9 @@ export async function hbaLines(flags: NodeFlags, find = findAddresses): Promise<
   const hosts = parsePeers(flags.peers ?? "").map((peer) => peer.host);
   const addresses = (await Promise.all(hosts.map(find))).flat();
   const places = hosts.length === 0 ? ["samenet"] : [...new Set([...addresses, ...hosts])];
+  const hasTls = requiresTls(flags.tlsDsn ?? flags.advertiseDsn ?? "");
   return places.flatMap((place) =>
-    ["all", "replication"].map((database) => hbaLine(database, user ?? "all", place, method)),
+    ["all", "replication"].map((database) => hbaLine(database, user ?? "all", place, hasTls, method)),
   );
 }
 
@@ -273,9 +279,15 @@ async function findAddresses(host: string): Promise<string[]> {
   return found.map(({ address }) => address);
 }
 
-export function hbaLine(database: string, user: string, host: string, method = "scram-sha-256"): string {
+export function hbaLine(
+  database: string,
+  user: string,
+  host: string,
+  hasTls: boolean,
+  method = "scram-sha-256",
+): string {
   // PostgreSQL refuses to start if "cert" appears in any other type of entry.
-  const type = method === "cert" ? "hostssl" : "host";
+  const type = hasTls || method === "cert" ? "hostssl" : "host";
   return `${type} ${database} ${hbaQuoted(user)} ${hbaAddress(host)} ${method}`;
 }
 

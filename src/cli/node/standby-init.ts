@@ -20,6 +20,7 @@ import { replaceFileDurably } from "../../storage/durable-file.js";
 import { migrateNode } from "../../storage/migration/migrate.js";
 import { CliError, exitCodes } from "../errors.js";
 import { ProgressBar } from "../output/progress.js";
+import { shellCommand } from "../output/shell.js";
 import type { Terminal } from "../output/terminal.js";
 import type { UpstreamFlags } from "../standby-cluster/flags.js";
 import { useOwnPaths } from "./cloned-paths.js";
@@ -27,6 +28,7 @@ import { describeSecret, makeSecret } from "./cluster-secret.js";
 import { inheritedSettings } from "./inherited-settings.js";
 import { raiseLimits, requireUnusedState } from "./new-clone.js";
 import { hbaLines, type NodeFlags, nodeSettings, stateDirectory } from "./node-options.js";
+import { enableTlsInClone, upstreamWithTls } from "./node-tls.js";
 import { holdsServer, requireEmpty, requireValidSettings, serverMajor } from "./preconditions.js";
 
 export type StandbyInitFlags = NodeFlags &
@@ -94,6 +96,7 @@ export async function initStandbyCluster(
   }
   const hbaFile = await useOwnPaths(pgdata, bindir, terminal);
   ensureHbaLines(hbaFile, existsSync(hbaFile) ? rules : ["local all all scram-sha-256", ...rules]);
+  await enableTlsInClone(flags);
   await raiseLimits(pgdata, bindir, [...inherited.keys(), ...Object.keys(flags.set)], terminal);
   const file = join(stateDirectory(flags), upstreamFile);
   await realDisk.makeDirectory(dirname(file));
@@ -121,7 +124,7 @@ function readUpstream(flags: StandbyInitFlags, major: number): Upstream {
       "Its roles and passwords are the upstream's.",
     );
   }
-  return upstream;
+  return { ...upstream, dsn: dsn && upstreamWithTls(dsn, flags) };
 }
 
 async function findPrimary(dsn: string, major: number): Promise<RemoteServer> {
@@ -131,8 +134,10 @@ async function findPrimary(dsn: string, major: number): Promise<RemoteServer> {
     .sort((a, b) => b.history.timeline - a.history.timeline);
   if (primary === undefined) {
     const reasons = [...servers.map(({ name }) => `${name}: it is not a writable primary`), ...failures];
-    const hint =
-      refusing.length === 0
+    const lacksTls = failures.some((failure) => failure.includes("server does not support SSL"));
+    const hint = lacksTls
+      ? `Turn ssl on there. To replicate without TLS, use ${shellCommand(["--upstream", withParameters(dsn, { sslmode: "disable" })])}.`
+      : refusing.length === 0
         ? "List every server that can be the primary, and check that this machine reaches their ports."
         : 'If setup created the upstream, run "pg_replica token create" there and "pg_replica setup --follow TOKEN" here. Otherwise, check the password file and its pg_hba.conf.';
     throw new CliError(

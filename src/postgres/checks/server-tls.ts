@@ -8,31 +8,36 @@ import type { Installation, StartSettings } from "../config/start-settings.js";
 import { pathProblem } from "../os/system.js";
 import { isOn } from "./startup.js";
 
-const defaults = {
+export const defaultTlsFiles = {
   ssl_cert_file: "server.crt",
   ssl_key_file: "server.key",
   ssl_ca_file: "",
   ssl_crl_file: "",
   ssl_dh_params_file: "",
 };
-type Setting = keyof typeof defaults;
+type Setting = keyof typeof defaultTlsFiles;
 
 export const revocationSettings = ["ssl_crl_file", "ssl_crl_dir"] as const;
 
 /** The files that the server reads at each reload, beginning with its certificate. */
 export function serverTlsFiles(pgdata: string, values: StartSettings["values"]): string[] {
-  const files = Object.entries(defaults).map(([setting, standard]) => values.get(setting) ?? standard);
+  const files = Object.entries(defaultTlsFiles).map(([setting, standard]) => values.get(setting) ?? standard);
   return isOn(values, "ssl") ? files.filter((file) => file !== "").map((file) => resolve(pgdata, file)) : [];
 }
 
-export async function checkServerTls({ pgdata }: Installation, values: StartSettings["values"]): Promise<Finding[]> {
+export async function checkServerTls(
+  { pgdata }: Pick<Installation, "pgdata">,
+  values: StartSettings["values"],
+): Promise<Finding[]> {
   if (!isOn(values, "ssl")) return [];
-  const path = (setting: Setting) => resolve(pgdata, values.get(setting) ?? defaults[setting]);
+  const path = (setting: Setting) => resolve(pgdata, values.get(setting) ?? defaultTlsFiles[setting]);
   const blocker = (setting: Setting, problem: string, fix = `Restore the file, or correct ${setting}.`) =>
     reloadBlocker("restart", setting, `file "${path(setting)}" (${setting}) ${problem}`, fix);
 
   const findings: Finding[] = [];
-  for (const setting of (Object.keys(defaults) as Setting[]).filter((name) => values.get(name) || defaults[name])) {
+  for (const setting of (Object.keys(defaultTlsFiles) as Setting[]).filter(
+    (name) => values.get(name) || defaultTlsFiles[name],
+  )) {
     const problem = await pathProblem(path(setting), "readable");
     if (problem !== null) findings.push(blocker(setting, problem));
   }

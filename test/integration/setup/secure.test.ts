@@ -31,7 +31,7 @@ withMachines("securing a running cluster", () => {
   });
   after(async () => (await network).close());
 
-  test("a cluster from init gains TLS, join tokens and rotation without a failed write", async () => {
+  test("a cluster that declined TLS gains TLS, join tokens and rotation without a failed write", async () => {
     const [a, b, c, w] = await Promise.all([boot("a"), boot("b"), boot("c"), boot("w")]);
     for (const machine of [a, b, c, w]) {
       await machine.run(`ln -s ${bindir}/{pg_*,postgres,psql} /run/bin; cd ${home}; umask 077
@@ -49,8 +49,15 @@ withMachines("securing a running cluster", () => {
     const startWitness = () => w.run(start(`witness --state-dir ${home}/witness ${identity(w)}`));
     const query = (machine: Machine, sql: string, more = "") =>
       `${asPostgres} psql -XAtw '${dsn(machine)} ${more}' -c "${sql}"`;
-    await a.run(`${cli} init ${options(a)} --pwfile ${home}/password; ${start(`supervise -D ${pgdata}`)}`);
-    await b.run(`${cli} join ${options(b)} --from ${a.address} --wait 2min --set ssl=on --set ssl_cert_file=${home}/own.crt --set ssl_key_file=${home}/own.key
+    await a.run(
+      `${cli} init ${options(a)} --pwfile ${home}/password --set ssl=off; ${start(`supervise -D ${pgdata}`)}`,
+    );
+    const join = `${cli} join ${options(b)} --from ${a.address} --wait 2min`;
+    assert.match(await b.run(join, refused), /first to replicate over the network[\s\S]*add --set ssl=off/);
+    await b.run(`${join} --set ssl=off --dry-run`);
+    const follow = `${cli} init --node-id c --peers c=${c.address} --advertise-dsn '${dsn(c)}' --upstream ${a.address}`;
+    assert.match(await c.run(`! ${follow}`), /To replicate without TLS, use --upstream '.*sslmode=disable'/);
+    await b.run(`${join} --advertise-dsn '${dsn(b)} sslmode=disable' --set ssl=on --set ssl_cert_file=${home}/own.crt --set ssl_key_file=${home}/own.key
       ${start(`supervise -D ${pgdata}`)}`);
     await startWitness();
     await a.waitForCommand(`${cli} doctor`, /Failover would work now: b/);
@@ -155,9 +162,12 @@ withMachines("securing a running cluster", () => {
     await y.run(`${cli} join ${options(y, x)} --from ${x.address} --wait 2min; ${start}`);
     const streams = "SELECT usename, client_dn FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)";
     await x.waitForRows(streams, "rep|");
+    for (const sender of [upstream, x])
+      await sender.waitForRows("SELECT DISTINCT ssl FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)", "t");
     await y.waitForCommand(`${cli} secure --dry-run`);
     await y.run(`${cli} secure --yes`);
     await x.waitForRows(streams, "rep|/CN=y");
+    await x.waitForRows("SHOW ssl_cert_file", `${files}/node.crt`);
     await x.run(`${cli} rotate secret ca --confirm --yes; ${cli} token create`);
     await upstream.sql("CREATE TABLE later AS SELECT 1");
     await y.waitForRows("TABLE later", "1");

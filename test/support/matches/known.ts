@@ -66,6 +66,7 @@ const libpq = list(
   "fe_sendauth: no password supplied",
   "Is the server running",
   "server closed the connection",
+  "server does not support SSL",
   "SSL SYSCALL error",
   "timeout expired",
 );

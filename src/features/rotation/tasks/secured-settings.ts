@@ -32,13 +32,23 @@ export interface SecuredServer {
 
 const debianPlaceholder = "/etc/ssl/certs/ssl-cert-snakeoil.pem";
 
-/** Gives the same result once it has been applied. @param address the node's Raft address, whose host its certificate names */
-export function secureServer(values: ReadonlyMap<string, string>, dsn: string, address: string): SecuredServer {
+/**
+ * Gives the same result once it has been applied.
+ * @param address the node's Raft address, whose host its certificate names
+ * @param hasPlaceholder true if the server's certificate is the one that `init` creates
+ */
+export function secureServer(
+  values: ReadonlyMap<string, string>,
+  dsn: string,
+  address: string,
+  hasPlaceholder = false,
+): SecuredServer {
   const before = parseConninfo(dsn);
   const isOn = parseBoolean(values.get("ssl") ?? "") === true;
   const verifies = before.get("sslmode")?.startsWith("verify") === true;
   const certificate = values.get("ssl_cert_file");
-  const isPlaceholder = certificate === debianPlaceholder && !verifies && !before.has("sslrootcert");
+  const isPlaceholder =
+    (hasPlaceholder || certificate === debianPlaceholder) && !verifies && !before.has("sslrootcert");
   const keepsCertificate = isOn && certificate !== files.cert && !isPlaceholder;
   const keepsCa = isOn && !["", files.ca].includes(values.get("ssl_ca_file") ?? "");
   // These had no effect so far, and would make the server reject the nodes' certificates.

@@ -19,6 +19,7 @@ import { parsePasswords } from "../../../agent/adapters/provisioning/password-fi
 import { CommandError } from "../../../agent/errors.js";
 import { splitAddress } from "../../../control/diagnosis/view.js";
 import { roleOf } from "../../../postgres/access/session-settings.js";
+import { serverTlsFiles } from "../../../postgres/checks/server-tls.js";
 import { readAuthFile } from "../../../postgres/checks/syntax.js";
 import { findPassword, withParameters } from "../../../postgres/client/conninfo.js";
 import { replicationRoleSql } from "../../../postgres/client/replication-role.js";
@@ -28,7 +29,7 @@ import { readStartSettings } from "../../../postgres/config/start-settings.js";
 import { changeSettings, editRawFile } from "../../../postgres/formats/config-file.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
 import { readText } from "../../../storage/limited-read.js";
-import { isCertifiableHost, isCertifiableName } from "../../../transport/pki.js";
+import { isCertifiableHost, isCertifiableName, isPlaceholderFile } from "../../../transport/pki.js";
 import type { Securer, SecuringStatus } from "../agent/store.js";
 import { writeSecuring } from "./first-credentials.js";
 import { agentSettings, type SecuredNode, type SecuredServer, secureHba, secureServer } from "./secured-settings.js";
@@ -126,8 +127,10 @@ async function checkServer(node: SecuredNode): Promise<string[]> {
 async function readServer({ config, self }: SecuredNode): Promise<SecuredServer & { hbaFile: string }> {
   const current = await readStartSettings(config.server);
   const dsn = config.advertiseDsn || withParameters(self.dsn, { user: null });
+  const [certificate] = serverTlsFiles(config.server.pgdata, current.values);
+  const hasPlaceholder = certificate !== undefined && (await isPlaceholderFile(certificate));
   return {
-    ...secureServer(current.values, dsn, self.address),
+    ...secureServer(current.values, dsn, self.address, hasPlaceholder),
     hbaFile: (await readAuthFile("hba", config.server, current)).path,
   };
 }
