@@ -59,6 +59,7 @@ export class Connection {
   #delayed: Promise<void> | null = null;
   readonly #reader = new FrameReader();
   readonly #outboxBytes: number;
+  #cipher: FrameCipher | null = null;
   #waiting: Waiting[] = [];
   #waitingBytes = 0;
   #sentBytes = 0;
@@ -88,7 +89,9 @@ export class Connection {
 
   /** Encrypts all later frames in both directions, unless TLS does. */
   encryptWith(cipher: FrameCipher | null): void {
-    if (!(this.#socket instanceof TLSSocket)) this.#reader.cipher = cipher;
+    if (this.#socket instanceof TLSSocket) return;
+    this.#cipher = cipher;
+    this.#reader.cipher = cipher;
   }
 
   get waitingBytes(): number {
@@ -105,12 +108,12 @@ export class Connection {
   }
 
   sendBytes(bytes: Buffer, droppable: boolean): void {
-    this.#enqueue({ bytes, droppable, cipher: this.#reader.cipher });
+    this.#enqueue({ bytes, droppable, cipher: this.#cipher });
   }
 
   sendGossip(gossip: Gossip): void {
     const bytes = encodeFrame(this.gossip.encode(gossip));
-    this.#enqueue({ bytes, droppable: true, isGossip: true, cipher: this.#reader.cipher });
+    this.#enqueue({ bytes, droppable: true, isGossip: true, cipher: this.#cipher });
   }
 
   #enqueue(frame: Waiting): void {
@@ -147,7 +150,7 @@ export class Connection {
   #finish(ending: Ending, last: object | null): void {
     this.#flush();
     const bytes = last === null || this.#ended ? null : encodeFrame(last);
-    if (bytes !== null) this.#socket.end(this.#reader.cipher?.encrypt(bytes) ?? bytes);
+    if (bytes !== null) this.#socket.end(this.#cipher?.encrypt(bytes) ?? bytes);
     this.#end(ending, bytes?.length);
   }
 

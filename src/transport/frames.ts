@@ -1,6 +1,5 @@
 /** Frames: 4 bytes length (big-endian), then that many bytes of JSON. The length is checked before any allocation. */
 import { describeError } from "../control/errors.js";
-import type { FrameCipher } from "./frame-cipher.js";
 
 export const maxFrameBytes = 16 * 1024 * 1024;
 /** The frame size limit for a peer that has not authenticated. */
@@ -33,7 +32,7 @@ export function encodeFrame(value: object): Buffer {
 export class FrameReader {
   limitBytes = maxHandshakeFrameBytes;
   /** Applies from the next frame on. */
-  cipher: FrameCipher | null = null;
+  cipher: { readonly overheadBytes: number; decrypt(body: Buffer): Buffer } | null = null;
   #chunks: Buffer[] = [];
   #bytes = 0;
   #started = false;

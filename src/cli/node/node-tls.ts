@@ -13,7 +13,6 @@ import { parseBoolean, readStartSettings, type StartSettings } from "../../postg
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { createPlaceholder } from "../../transport/pki.js";
 import { CliError, describeError } from "../errors.js";
-import type { ClusterInfo } from "./join.js";
 import type { NodeFlags } from "./node-options.js";
 import { isLoopback, parsePeers } from "./peers.js";
 
@@ -68,6 +67,11 @@ export function withTlsDsn<T extends TlsFlags & Pick<NodeFlags, "port" | "tlsDsn
   return { ...flags, tlsDsn: withRequiredTls(dsn) };
 }
 
+interface JoinedCluster {
+  readonly members: ReadonlyArray<{ readonly name: string; readonly address: string; readonly dsn: string }>;
+  readonly isFirstMembership?: boolean | undefined;
+}
+
 export type JoinTls = { readonly kind: "tls" | "unchanged" } | { readonly kind: "plain"; readonly warning: string };
 
 /**
@@ -75,10 +79,7 @@ export type JoinTls = { readonly kind: "tls" | "unchanged" } | { readonly kind: 
  * hosts without TLS can still add and replace nodes.
  * @throws CliError if the cluster would begin to do so, or if the cloned pg_hba.conf would not admit the other nodes
  */
-export function planJoinTls(
-  flags: TlsFlags,
-  { members, isFirstMembership }: Pick<ClusterInfo, "members" | "isFirstMembership">,
-): JoinTls {
+export function planJoinTls(flags: TlsFlags, { members, isFirstMembership }: JoinedCluster): JoinTls {
   const servers = members.filter(({ dsn }) => dsn !== "");
   const remote = servers.filter(({ dsn }) => !hostsOf(dsn).every(isLocalHost));
   if (declinesTls(flags)) {
