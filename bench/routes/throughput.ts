@@ -37,15 +37,8 @@ export async function measureThroughput(
     return (await text(psql.stdout)) === "off\n" || text(psql.stderr);
   };
   await waitFor("the route to lead to the primary", reachesPrimary);
-  const measure = async (workload: readonly string[], compare = ratio) => {
-    const results: number[] = [];
-    while (results.length < pairs) {
-      const [routed, plain] = [new Side(bindir, workload, system.login), new Side(bindir, workload, direct)];
-      await runInTurns(results.length % 2 === 0 ? [routed, plain] : [plain, routed]);
-      results.push(round(compare(await routed.finish(), await plain.finish()), 3));
-    }
-    return results;
-  };
+  const measure = (workload: readonly string[], compare = ratio) =>
+    compareInTurns({ bindir, pairs }, workload, [system.login, direct], compare);
   const ratios = await measure(workloads.reads);
   if (!cost) return { ratios };
   const addedMicros = await measure(workloads.oneClient, (routed, plain) => 1000 / routed - 1000 / plain);
@@ -53,6 +46,22 @@ export async function measureThroughput(
 }
 
 const ratio = (routed: number, plain: number) => routed / plain;
+
+/** @returns for each pair of runs, the comparison of the first login's throughput with the second's */
+export async function compareInTurns(
+  { bindir, pairs }: Pick<Options, "bindir" | "pairs">,
+  workload: readonly string[],
+  logins: readonly [Login, Login],
+  compare = ratio,
+): Promise<number[]> {
+  const results: number[] = [];
+  while (results.length < pairs) {
+    const [first, second] = [new Side(bindir, workload, logins[0]), new Side(bindir, workload, logins[1])];
+    await runInTurns(results.length % 2 === 0 ? [first, second] : [second, first]);
+    results.push(round(compare(await first.finish(), await second.finish()), 3));
+  }
+  return results;
+}
 
 async function runInTurns(sides: readonly Side[]): Promise<void> {
   for (let turn = 0; turn < turnsOfPair; turn++) for (const side of sides) await side.takeTurn(turnMs);

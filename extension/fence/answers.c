@@ -16,12 +16,16 @@
 #include "libpq/libpq.h"
 #include "miscadmin.h"
 #include "replication/walsender.h"
+#include "tcop/tcopprot.h"
 
 #include "fence/answers.h"
 #include "fence/dependents.h"
 #include "fence/fence.h"
 #include "fence/fence_state.h"
 #include "fence/lapse.h"
+
+/* Begins PgBouncer's server_reset_query (src/features/proxy/cli/directory/reset.ts). */
+#define RESET_PREFIX "/* pg_replica: reset */"
 
 static ClientAuthentication_hook_type previous_authentication = NULL;
 static const PQcommMethods *previous_methods = NULL;
@@ -130,15 +134,31 @@ may_send(char type, const char *body, size_t length)
 	}
 }
 
+/*
+ * True for an error in the query that clears a pooled session's state, as when its last client has left a short
+ * statement_timeout behind. PgBouncer would ignore the error, and lend the session with that state to another client.
+ */
+static bool
+reports_failed_reset(char type)
+{
+	return type == 'E' && debug_query_string != NULL && strncmp(debug_query_string, RESET_PREFIX, strlen(RESET_PREFIX)) == 0;
+}
+
 static int
 put_message(char type, const char *body, size_t length)
 {
+	const char *reason;
+
 	if (unlikely(is_closed))
 		return EOF;
-	if (likely(may_send(type, body, length)))
+	if (unlikely(reports_failed_reset(type)))
+		reason = "could not reset the state of a pooled session";
+	else if (unlikely(!may_send(type, body, length)))
+		reason = "this session began under a lease that has ended";
+	else
 		return previous_methods->putmessage(type, body, length);
 	is_closed = true;
-	pg_replica_suppress_acknowledgement("this session began under a lease that has ended");
+	pg_replica_suppress_acknowledgement(reason);
 	return EOF;
 }
 

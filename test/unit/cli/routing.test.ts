@@ -9,6 +9,7 @@ import {
   poolerPaths,
   primaryIni,
   readControllerSettings,
+  iniSetting,
   versionIni,
 } from "../../../src/features/proxy/cli/directory/files.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
@@ -71,8 +72,17 @@ test("the advice to use a proxy is one line, with the wait of the printed URI", 
 });
 
 test("max_prepared_statements is set only for a PgBouncer that has it off by default", () => {
-  assert.match(versionIni({ max_prepared_statements: "0" }), /^max_prepared_statements = 200$/m);
-  for (const defaults of [{}, { max_prepared_statements: "200" }]) assert.match(versionIni(defaults), /^;.*\n$/);
+  for (const version of ["1.21.0", "1.23.1"]) assert.match(versionIni(version), /^max_prepared_statements = 200$/m);
+  for (const version of ["", "1.20.1", "1.24.0"]) assert.doesNotMatch(versionIni(version), /max_prepared_statements/);
+});
+
+test("every PgBouncer resets after each transaction, and only 1.21 does so without DISCARD ALL", () => {
+  for (const version of ["", "1.18.0", "1.21.0", "1.22.0", "2.0.0"]) {
+    const query = iniSetting(versionIni(version), "server_reset_query") ?? assert.fail();
+    assert.equal(iniSetting(versionIni(version), "server_reset_query_always"), "1");
+    assert.equal(query.endsWith("DISCARD ALL"), version !== "1.21.0");
+    assert(query.length <= 500, "the query must fit into PgBouncer's buffer");
+  }
 });
 
 test("names and addresses cannot add settings to PgBouncer's files", () => {

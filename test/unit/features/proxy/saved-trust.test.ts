@@ -70,7 +70,7 @@ test("PgBouncer verifies the servers while the cluster's CA covers them, unless 
   const mode = () => iniSetting(read(), "server_tls_sslmode");
   writeFileSync(paths.version, versionIni());
   assert.deepEqual([writePoolerTrust(directory, trustOf("first")), mode()], [true, "verify-ca"]);
-  writeFileSync(paths.version, versionIni({ max_prepared_statements: "0" }, read()));
+  writeFileSync(paths.version, versionIni("1.22.0", read()));
   assert.deepEqual([writePoolerTrust(directory, trustOf("first")), mode()], [false, "verify-ca"]);
   assert.equal(writePoolerTrust(directory, trustOf("second")), true);
   assert.equal(readFileSync(iniSetting(read(), "server_tls_ca_file") ?? "", "utf8"), trustOf("second").ca);

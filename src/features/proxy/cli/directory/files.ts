@@ -7,6 +7,7 @@ import { CliError } from "../../../../cli/errors.js";
 import { tcpTimeouts } from "../../../../cli/routing/timeouts.js";
 import { readFileIfThere } from "../../../../storage/durable-file.js";
 import type { ServerAddress } from "../../state/route.js";
+import { resetQuery } from "./reset.js";
 
 /** Only names a Unix socket. PgBouncer, which does not run as root, cannot have this port itself. */
 const refusalPort = 1;
@@ -164,12 +165,16 @@ export const serverTlsLines = /^server_tls_.*\n/gm;
 /**
  * PgBouncer refuses to start with a setting that it does not know, and the directory may be meant for another host. So the
  * controller adds the settings that depend on the version. 1.21 to 1.23 track prepared statements only if they are told to.
+ * @param version such as "1.18.0", or "" if it is not known
  * @param before the file's present text
  */
-export function versionIni(defaults: Readonly<Record<string, string>> = {}, before = ""): string {
-  const settings = defaults.max_prepared_statements === "0" ? "max_prepared_statements = 200\n" : "";
+export function versionIni(version = "", before = ""): string {
+  const tracking = /^1\.2[1-3]\./.test(version) ? "max_prepared_statements = 200\n" : "";
   const tls = before.match(serverTlsLines)?.join("") ?? "";
-  return `; Rewritten by "pg_replica proxy follow". Empty this file before going back to a PgBouncer before 1.21.\n${settings}${tls}`;
+  return `; Rewritten by "pg_replica proxy follow". Empty this file before going back to a PgBouncer before 1.21.
+server_reset_query = ${resetQuery(version)}
+server_reset_query_always = 1
+${tracking}${tls}`;
 }
 
 /** Replaces primary.ini. Without a database, PgBouncer rejects every client. */

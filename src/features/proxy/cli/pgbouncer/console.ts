@@ -136,8 +136,13 @@ export class AdminConsole {
     await this.#query(`SET query_wait_timeout = '${before}'`);
   }
 
-  async settings(column: "value" | "default" = "value"): Promise<Record<string, string>> {
-    return Object.fromEntries((await this.#query("SHOW CONFIG")).rows.map((row) => [row.key, row[column] ?? ""]));
+  async settings(): Promise<Record<string, string>> {
+    return Object.fromEntries((await this.#query("SHOW CONFIG")).rows.map((row) => [row.key, row.value ?? ""]));
+  }
+
+  /** Such as "1.18.0". */
+  async version(): Promise<string> {
+    return String((await this.#query("SHOW VERSION")).rows[0]?.version).replace("PgBouncer ", "");
   }
 
   async servers(): Promise<ServerConnection[]> {

@@ -144,8 +144,8 @@ export class Pooler {
     }
     await this.#console.connect();
     if (this.#state === "unknown") {
-      const defaults = await this.#console.settings("default");
-      updateIfThere(this.#paths.version, versionIni(defaults, readFileIfThere(this.#paths.version) ?? ""));
+      const version = await this.#console.version();
+      updateIfThere(this.#paths.version, versionIni(version, readFileIfThere(this.#paths.version) ?? ""));
       this.#renewals.watchLocalFiles(await this.#console.settings());
     }
     await this.#watchdog.arm();
