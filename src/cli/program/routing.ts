@@ -8,7 +8,11 @@ import type { HaproxyOptions } from "../routing/haproxy.js";
 
 export function addRoutingCommands(program: Command, terminal: Terminal): void {
   withTarget(program.command("haproxy").description("print an HAProxy configuration for this cluster"))
-    .option("--bind <address>", "address on which HAProxy listens", "*")
+    .option(
+      "--bind <address>",
+      "address on which HAProxy listens; its clients get the access of HAProxy's host",
+      "127.0.0.1",
+    )
     .option("--port <port>", "port for connections to the primary", wholeNumber(1, 65535), 5000)
     .option("--replica-port <port>", "port for connections to the standbys", wholeNumber(1, 65535), 5001)
     .option("--cacert <file>", "CA certificate for HTTPS health checks, as a path on the HAProxy host")

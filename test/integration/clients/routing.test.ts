@@ -3,9 +3,12 @@
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
+import { connect } from "node:net";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import pg from "pg";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
 import { useCluster } from "../../harness/scenario.js";
@@ -15,6 +18,7 @@ import { command, pgReplica } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
 import { startHaproxy } from "../../support/haproxy.js";
 import { startPgbouncer } from "../../support/pgbouncer.js";
+import { configure } from "../../support/settings.js";
 
 const patroniFile = fileURLToPath(new URL("../../../../packaging/haproxy/haproxy-patroni.cfg", import.meta.url));
 const { scenario } = useCluster();
@@ -27,7 +31,7 @@ async function patroniStyle(cluster: DemoCluster, write: number, read: number): 
     assert(text.includes(address), address);
     text = text.replaceAll(address, `127.0.0.1:${node.port} maxconn 100 check port ${node.httpPort}`);
   });
-  return text.replace("*:5000", `127.0.0.1:${write}`).replace("*:5001", `127.0.0.1:${read}`);
+  return text.replace("127.0.0.1:5000", `127.0.0.1:${write}`).replace("127.0.0.1:5001", `127.0.0.1:${read}`);
 }
 
 async function throughPort<T>(cluster: DemoCluster, port: number, use: (client: pg.Client) => Promise<T>): Promise<T> {
@@ -49,6 +53,14 @@ async function throughPort<T>(cluster: DemoCluster, port: number, use: (client: 
   } finally {
     await client.end();
   }
+}
+
+function cancelRequest(client: pg.Client): Buffer {
+  const { processID, secretKey } = client as pg.Client & Record<"processID" | "secretKey", number>;
+  const request = Buffer.from("0000001004d2162e".padEnd(32, "0"), "hex");
+  request.writeInt32BE(processID, 8);
+  request.writeInt32BE(secretKey, 12);
+  return request;
 }
 
 /** Which server a connection through this port leads to, and whether it takes writes. */
@@ -137,6 +149,47 @@ scenario("HAProxy routes to the primary and the standbys, before and after a fai
     await Promise.all(proxies.map((proxy) => proxy.stop()));
   }
 });
+
+for (const agent of ["answers", "is silent"]) {
+  scenario(
+    `HAProxy sends cancel requests, but no new session, to a fenced primary whose agent ${agent}`,
+    async (cluster) => {
+      const { primary } = await standing(cluster);
+      await configure(cluster, [primary], { "pg_replica.lease_wait": "2s" });
+      const [write = 0, read = 0] = await freePorts(2);
+      const printed = await pgReplica(cluster, primary, "haproxy", "--port", `${write}`, "--replica-port", `${read}`);
+      const proxy = await startHaproxy(join(cluster.directory, "printed.cfg"), printed.out);
+      const { user, password } = cluster;
+      const config = { host: "127.0.0.1", port: write, user, password, database: "postgres" };
+      const paused = cluster.nodes.filter(({ name }) => name !== primary || agent === "is silent");
+      try {
+        const leads = (port: number, wanted: string) => async () => (await leadsTo(cluster, port)) === wanted;
+        await waitFor("HAProxy to find the primary", leads(write, `${primary} writes`), 30_000);
+        // The fence leaves a superuser's psql alone.
+        const operator = new pg.Client({ ...config, application_name: "psql" }).on("error", () => {});
+        await operator.connect();
+        const canceled = assert.rejects(operator.query("SELECT pg_sleep(600)"), { code: "57014" });
+        for (const node of paused) node.pauseAgent();
+        await waitFor("the primary to be fenced", leads(cluster.node(primary).port, `${primary} reads`), 30_000);
+        const waiting = withClient({ ...config, connectionTimeoutMillis: 60_000 }, (client) =>
+          client.query("SHOW transaction_read_only"),
+        );
+        await Promise.race([waiting.then(() => assert.fail("a session has reached the fenced server")), sleep(2000)]);
+        connect(write, "127.0.0.1")
+          .on("error", () => {})
+          .write(cancelRequest(operator));
+        await canceled;
+        await operator.end();
+        for (const node of paused) node.resumeAgent();
+        assert.deepEqual((await waiting).rows, [{ transaction_read_only: "off" }]);
+      } finally {
+        for (const node of paused) node.resumeAgent();
+        await proxy.stop();
+      }
+      await configure(cluster, [primary], { "pg_replica.lease_wait": "10s" });
+    },
+  );
+}
 
 scenario("PgBouncer behind HAProxy follows a failover and a switchover without reconfiguration", async (cluster) => {
   const { primary } = await standing(cluster);

@@ -1,15 +1,17 @@
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
-import { haproxyConfig } from "../../../src/cli/routing/haproxy.js";
+import type { Terminal } from "../../../src/cli/output/terminal.js";
+import { buildProgram } from "../../../src/cli/program.js";
+import { type HaproxyOptions, haproxyConfig } from "../../../src/cli/routing/haproxy.js";
 import { tcpTimeouts } from "../../../src/cli/routing/timeouts.js";
 import { clientUri, proxyAdvice } from "../../../src/cli/routing/uri.js";
 import {
+  iniSetting,
   pgbouncerIni,
   poolerPaths,
   primaryIni,
   readControllerSettings,
-  iniSetting,
   versionIni,
 } from "../../../src/features/proxy/cli/directory/files.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
@@ -47,7 +49,11 @@ test("a JDBC URI waits at least 10 s for the answer to its TLS request", () => {
 
 test("the example HAProxy file is what the command prints", () => {
   const members = ["a", "b", "c"].map((name, at) => fakeMember(at + 1, name, { host: `10.0.0.${at + 1}`, port: 5432 }));
-  const printed = haproxyConfig(primaryView({ members, leaseMs: 3000 }), { bind: "*", port: 5000, replicaPort: 5001 });
+  const defaults = buildProgram({} as Terminal)
+    .commands.find((command) => command.name() === "haproxy")
+    ?.opts<HaproxyOptions>();
+  const printed = haproxyConfig(primaryView({ members, leaseMs: 3000 }), defaults ?? assert.fail());
+  assert.deepEqual(printed.match(/bind .*:500\d$/gm), ["bind 127.0.0.1:5000", "bind 127.0.0.1:5001"]);
   const body = (text: string) => text.slice(text.indexOf("global")).trim();
   assert.equal(body(readFileSync("packaging/haproxy/haproxy.cfg", "utf8")), body(printed));
 });

@@ -19,7 +19,7 @@ test("the HAProxy file has every data node with its server's and its check's por
   assert.match(text, /backend primary-check\n {4}option httpchk GET \/primary/);
   assert.match(text, /backend replica-check\n {4}option httpchk GET \/replica/);
   assert.match(text, /server a 10\.0\.0\.1:8008 check\n/);
-  assert.equal(text.match(/^ {4}server b \S+ track /gm)?.length, 2);
+  assert.equal(text.match(/^ {4}server b \S+ track /gm)?.length, 3);
   assert.doesNotMatch(text, /server w /);
 });
 
@@ -32,7 +32,7 @@ test("an HAProxy health check names its address if that differs from the server'
 test("with --dns, every line that names a host has its own options for the lookup", () => {
   const members = [fakeMember(1, "a", { host: "db.test", apiUrl: "http://db.test:8008/patroni" })];
   const lines = haproxyConfig(primaryView({ members }), { ...options, dns: true }).match(/.*db\.test.*/g);
-  assert.equal(lines?.length, 6);
+  assert.equal(lines?.length, 8);
   for (const line of lines) assert.match(line, / resolvers dns resolve-prefer ipv4 resolve-opts allow-dup-ip/);
 });
 
