@@ -26,7 +26,6 @@ const servers: Partial<ClusterKnobs> = {
   quorum: false,
   wasForced: false,
   adoptsFirstNode: false,
-  inheritsList: false,
   changesMode: false,
   changesConfig: false,
   drains: false,

@@ -1,6 +1,7 @@
 /** Every scenario. The unit tests run each with several seeds. */
 
 import { addresses } from "./addresses.js";
+import { adoption } from "./adoption.js";
 import { advice } from "./advice.js";
 import { archiveAheadOfSuccessor, restartAfterShortage, timelineBetweenTenures } from "./archive.js";
 import { backupAfterFailover, backupOutlivesAgent } from "./backups.js";
@@ -168,6 +169,7 @@ export const scenarios: readonly Scenario[] = [
   ...lowerSettingsDuringOperation,
   ...updates,
   ...modes,
+  ...adoption,
   restoreWithoutPrimary,
   restoredMarkerUnreadable,
   lostOnlyCopy,

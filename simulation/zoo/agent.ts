@@ -1,5 +1,6 @@
 /** Bugs in src/agent, found by schedules that run the real agent. */
 
+import { inheritedListOutlastsCrash } from "../scenarios/adoption.js";
 import { slowPrePromote } from "../scenarios/hooks.js";
 import { failoverAfterRenewal, leaderChangeBeforeGrant } from "../scenarios/leases.js";
 import { staleFactsOfSource, suspicionOutlivesAgent } from "../scenarios/reclone-facts.js";
@@ -219,6 +220,19 @@ export const agent: readonly Mutant[] = [
       "return hadMismatch && !matches;": "return false;",
     },
     failovers,
+  ),
+  exposedBy(
+    inheritedListOutlastsCrash,
+    bug(
+      "agent-settles-under-inherited-list",
+      "6",
+      "A set is settled although non-members can still confirm commits.",
+      "src/control/failover/node.js",
+      {
+        "sync.inheritedAcks !== undefined && list.acks > 0": "false",
+        "sync.inheritedAcks !== undefined && state.durability.acks > 0": "false",
+      },
+    ),
   ),
   bug(
     "agent-slot-of-other-token",

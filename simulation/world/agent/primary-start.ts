@@ -32,7 +32,8 @@ export class PrimaryStart {
     if (host.id === 1 && host.life === 0 && host.cluster.knobs.adoptsFirstNode) {
       host.stateFiles.set(adoptionFile, toLsn(host.flushed));
       this.hasTicket = true;
-      if (host.cluster.knobs.inheritsList) host.inheritedList = { method: "ANY", acks: 1, names: "other" };
+      const { inheritedAcks: acks } = host.cluster.knobs;
+      if (acks > 0) host.inheritedList = { method: "ANY", acks, names: "x, y" };
     } else if (!host.machine.running) this.#maybeRollBack();
   }
 

@@ -38,8 +38,8 @@ export function drawAgentKnobs(seed: number, leaseMs: number) {
     permitRollbackChance: random.pick([0, 0, 0.3]),
     /** Node 1 is an adopted database that starts outside recovery. */
     adoptsFirstNode: random.chance(0.1),
-    /** Its commits wait for a standby that is no member. Never drawn, because the resulting strict rule can block writes. */
-    inheritsList: false as boolean,
+    /** How many non-members its commits wait for. Not drawn, because the resulting strict rule can block writes. */
+    inheritedAcks: 0,
     nodeMaintenanceEveryMs: random.chance(0.2) ? leaseMs * random.between(0.3, 2) : Number.POSITIVE_INFINITY,
     crashRecoveryTimeoutMs: leaseMs * random.pick([0, 2, 10, 10, 10]),
     /** The last value of each is the default. Shorter delays leave time for more failovers in a schedule. */

@@ -14,10 +14,13 @@ const retryMs = 10_000;
 
 export class DeclaredSlots {
   readonly #local: LocalSlots;
+  readonly #onCreated: () => void;
   readonly #attempts = new Map<string, { readonly retryAtMs: number; readonly error: string | undefined }>();
 
-  constructor(local: LocalSlots) {
+  /** @param onCreated records a new slot at once, because a primary that did not know of it would create it again */
+  constructor(local: LocalSlots, onCreated: () => void = () => undefined) {
     this.#local = local;
+    this.#onCreated = onCreated;
   }
 
   /** Starts creating the missing slots without waiting for them. */
@@ -70,6 +73,7 @@ export class DeclaredSlots {
       if (!(await this.#local.hasRoom())) throw new Error("max_replication_slots is too low");
       await this.#local.access.create(name, config);
       log.info(`created ${config.type} replication slot "${name}"`);
+      this.#onCreated();
     } catch (cause) {
       error = describeError(cause);
     }

@@ -70,11 +70,11 @@ interface Parts {
   readonly room: RoomKeeper;
 }
 
-function partsOn(local: LocalSlots, options: RoomKeeperOptions): Parts {
+function partsOn(local: LocalSlots, options: RoomKeeperOptions, onSlotCreated: () => void): Parts {
   const audit = new CatalogAudit(local);
   return {
     local,
-    declared: new DeclaredSlots(local),
+    declared: new DeclaredSlots(local, onSlotCreated),
     archive: new ArchiveKeeper(local),
     audit,
     recorder: new SlotRecorder(local, audit),
@@ -103,7 +103,7 @@ export class Retention {
     const local = slotAccess && new LocalSlots(options, slotAccess);
     this.#options = options;
     this.#problems = new Problems(options.log, options.clock.now);
-    this.#parts = local ? partsOn(local, options) : null;
+    this.#parts = local ? partsOn(local, options, () => void this.#round(true)) : null;
     this.#leftovers = new LeftoverArchiver(options);
   }
 

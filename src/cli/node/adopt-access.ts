@@ -1,5 +1,6 @@
 /** Keeps an adoption from admitting clients that the server has refused so far. */
 import { join } from "node:path";
+import { isReserved } from "../../control/config/parameters.js";
 import { describeRules, dormantRules } from "../../postgres/config/dormant-rules.js";
 import { type Configured, isLocalOnly } from "../../postgres/config/settings.js";
 import {
@@ -12,14 +13,21 @@ import {
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { CliError } from "../errors.js";
 
-const accessSetting = /^(ssl(_\w+)?|(hba|ident)_file|listen_addresses|unix_socket_(group|permissions)|krb_\w+)$/;
+/** Settings for a repair or a bulk load, which would endanger the data if they stayed. */
+const temporary = /^(fsync|full_page_writes|autovacuum|zero_damaged_pages|ignore_\w+|allow_system_table_mods)$/;
 
-/** The settings on the server's last command line that decide who may connect. The new service will not repeat that line. */
-export function accessOnCommandLine(pgdata: string): Record<string, string> {
+/** False also for a setting that pg_replica manages, or that says where the server is. */
+function isCarried(name: string): boolean {
+  if (temporary.test(name)) return false;
+  return /^((hba|ident)_file|listen_addresses)$/.test(name) || !(isReserved(name) || name.startsWith("pg_replica."));
+}
+
+/** The settings on the server's last command line, which the new service will not repeat. */
+export function carriedFromCommandLine(pgdata: string): Record<string, string> {
   const commandLine = readFileIfThere(join(pgdata, "postmaster.opts")) ?? "";
   // Only pg_upgrade passes -b. It closes the socket to other users for as long as it runs.
   if (commandLine.includes(' "-b"')) return {};
-  const settings = new Map(commandLineSettings(commandLine).filter(([name]) => accessSetting.test(name)));
+  const settings = new Map(commandLineSettings(commandLine).filter(([name]) => isCarried(name)));
   // Adoption would replace such a value with "*", although the configuration may name fewer addresses.
   if (isLocalOnly(settings.get("listen_addresses") ?? "")) settings.delete("listen_addresses");
   return Object.fromEntries(settings);

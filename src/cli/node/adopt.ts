@@ -8,6 +8,7 @@ import { dirname, join, resolve } from "node:path";
 import { hidden, isSensitive } from "../../control/config/secrets.js";
 import { type InheritedList, listToInherit } from "../../control/durability/inherited-list.js";
 import { describeError } from "../../control/errors.js";
+import { isUserSlot } from "../../control/retention/slot-rules.js";
 import { describeConninfo } from "../../postgres/client/conninfo.js";
 import {
   type Configured,
@@ -22,7 +23,7 @@ import {
   writeNodeConfiguration,
 } from "../../postgres/config/settings.js";
 import { lowLimits } from "../../postgres/config/standby-limits.js";
-import { commandLineSettings, parseList, readStartSettings } from "../../postgres/config/start-settings.js";
+import { commandLineSettings, parseBytes, parseList, readStartSettings } from "../../postgres/config/start-settings.js";
 import { readRawFile } from "../../postgres/formats/config-file.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
 import { serversIn } from "../../postgres/os/processes.js";
@@ -35,7 +36,7 @@ import { readTextSync } from "../../storage/limited-read.js";
 import { ownEntries } from "../../storage/own-entries.js";
 import { CliError } from "../errors.js";
 import { confirm, type Terminal } from "../output/terminal.js";
-import { accessOnCommandLine, checkDormantRules } from "./adopt-access.js";
+import { carriedFromCommandLine, checkDormantRules } from "./adopt-access.js";
 import { checkAdvertisedRole, socketDsn } from "./adopt-role.js";
 import { describeInheritedList, findInheritedList, listSetting, writeInheritedList } from "./adopt-sync.js";
 import { describeSecret, makeSecret } from "./cluster-secret.js";
@@ -135,6 +136,9 @@ function unreadableConfiguration(file: string, error: unknown): CliError {
   return new CliError("bad-config", `${problem}: ${describeError(error)}`, "Correct the file and try again.");
 }
 
+/** The two guards, and the slots of four other members. */
+const ownSlots = 6;
+
 /** Returns the settings to write, and a description of each. Settings that already suit a member are left alone. */
 async function planSettings(
   flags: NodeFlags,
@@ -143,7 +147,7 @@ async function planSettings(
   bootstrap: boolean,
 ) {
   const own = ownSettings(flags, bootstrap);
-  const carried = flags.hasNoFormerClients ? {} : accessOnCommandLine(place.pgdata);
+  const carried = flags.hasNoFormerClients ? {} : carriedFromCommandLine(place.pgdata);
   const needed = new Map(checkServerSettings({ ...current, ...carried }).map((problem) => [problem.name, problem]));
   for (const [name, wanted] of Object.entries(carried)) {
     const value = await readOwnSetting({ ...place, name });
@@ -159,7 +163,12 @@ async function planSettings(
       why: "recovery requires the value that the server last used",
     });
   }
-  if (Number(current.wal_keep_size) < 512) {
+  const slots = ownSlots + readdirSync(join(place.pgdata, "pg_replslot")).filter(isUserSlot).length;
+  if (Number(needed.get("max_replication_slots")?.wanted ?? current.max_replication_slots) < slots) {
+    const [name, why] = ["max_replication_slots", "the members need slots beside the existing ones"];
+    needed.set(name, { name, value: current[name] ?? "", wanted: String(slots), why });
+  }
+  if (parseBytes(carried.wal_keep_size ?? current.wal_keep_size ?? "", 2 ** 20) < 512 * 2 ** 20) {
     const [name, why] = ["wal_keep_size", "a joining node has no slot until it starts"];
     needed.set(name, { name, value: `${current.wal_keep_size}MB`, wanted: "512MB", why });
   }
@@ -188,14 +197,15 @@ async function planSettings(
     changes: [
       ...(inherited === null ? [] : [describeInheritedList(inherited)]),
       ...required.map(
-        ({ name, value, wanted, why }) => `${name}: ${shown(value)} -> ${shownSetting(name, wanted)} (${why})`,
+        ({ name, value, wanted, why }) =>
+          `${name}: ${shownSetting(name, value)} -> ${shownSetting(name, wanted)} (${why})`,
       ),
       ...Object.entries(own).map(describe),
     ],
   };
 }
 
-/** Warns about settings that the server had only on its last command line, which the new service will not repeat. */
+/** Warns about the settings on the server's last command line that are not carried. */
 async function commandLineWarnings(place: Configured, settings: Readonly<Record<string, string>>): Promise<string[]> {
   const warnings: string[] = [];
   for (const [name, value] of commandLineSettings(readFileIfThere(join(place.pgdata, "postmaster.opts")) ?? "")) {

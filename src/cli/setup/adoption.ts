@@ -14,11 +14,12 @@ import { readControlFile } from "../../postgres/formats/control-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { CliError } from "../errors.js";
-import { accessOnCommandLine, checkDormantRules, readPresentSettings } from "../node/adopt-access.js";
+import { carriedFromCommandLine, checkDormantRules, readPresentSettings } from "../node/adopt-access.js";
 import { describeInheritedList, findInheritedList, listSetting } from "../node/adopt-sync.js";
 import { requirePromotable, restoreHint } from "../node/first-node.js";
 import { holdsServer, serverMajor } from "../node/preconditions.js";
 import { debianClusters, debianFile } from "./debian.js";
+import { requireEmptyEnvironment } from "./debian-environment.js";
 import type { SetupFlags } from "./flags.js";
 import { serverAccount } from "./host.js";
 import { type Plan, serverUser } from "./layout.js";
@@ -35,6 +36,7 @@ export async function findAdoptedServer(draft: Plan, flags: SetupFlags): Promise
 /** Returns what the server's configuration adds to the plan. Runs as the server's user, because that can include any file. */
 export async function readAdoptedSettings(plan: Plan, flags: AdoptionFlags): Promise<Pick<Plan, "port" | "set">> {
   if (plan.role === "first") await requirePromotable(plan, plan.set);
+  if (plan.debianCluster !== undefined) requireEmptyEnvironment(debianFile(plan.debianCluster, "environment"));
   const setting = (name: string) => readOwnSetting({ ...plan, name });
   const port = Number(await setting("port"));
   if (flags.port !== undefined && flags.port !== port) {
@@ -114,7 +116,7 @@ export async function describeChangedSettings(plan: Plan): Promise<string[]> {
   const lists = revocationSettings.filter((name) => present.get(name) && !(name in plan.set));
   const inherited = plan.role === "first" ? await findInheritedList(plan, plan.set) : null;
   return [
-    ...checkServerSettings({ ...current, ...accessOnCommandLine(plan.pgdata), ...plan.set })
+    ...checkServerSettings({ ...current, ...carriedFromCommandLine(plan.pgdata), ...plan.set })
       .filter(({ name }) => name !== listSetting || inherited === null)
       .map(({ name, wanted }) => `${name} = '${wanted}'`),
     ...(inherited === null ? [] : [describeInheritedList(inherited)]),

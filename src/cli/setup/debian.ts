@@ -30,7 +30,7 @@ export function debianClusters(): DebianCluster[] {
   return clusters.filter(({ id }) => !isListing(join(debianConfigRoot, id)));
 }
 
-export function debianFile(id: string, name: "postgresql.conf" | "start.conf"): string {
+export function debianFile(id: string, name: "postgresql.conf" | "start.conf" | "environment"): string {
   return join(debianConfigRoot, id, name);
 }
 

@@ -12,6 +12,7 @@ import { bindir, major } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { hasDebianTools, Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
+import { createBelongings } from "../../support/belongings.js";
 
 const refused = { status: 2 };
 const dayMs = 86_400_000;
@@ -110,13 +111,26 @@ withMachines("setup", () => {
       ];
       for (const [options, message] of cases)
         assert.match(await a.run(`pg_replica setup ${options}`, refused), message);
+      const environment = `/etc/postgresql/${major}/main/environment`;
+      await a.run(`echo "BUCKET = 'x'" >> ${environment}`);
+      assert.match(await a.run("pg_replica setup --yes --adopt", refused), /variables .*: BUCKET\nhint: Move them/);
+      await a.run(`sed -i /BUCKET/d ${environment}`);
       assert.match(await a.run("pg_replica setup --adopt --dry-run"), /'auto_explain, ?pg_replica'/);
       await a.run("test ! -e /etc/pg_replica; test ! -e /var/lib/pg_replica; pg_lsclusters | grep online");
     });
 
     test("adoption keeps the data, and repeating it restarts nothing", async () => {
       const setup = `pg_replica setup --yes --adopt --name shop --tls-ca-file ${authority.ca} --tls-ca-key-file ${authority.caKey} ${slowLease}`;
+      // One setting is only on the server's command line.
+      await a.run(`pg_ctlcluster ${major} main restart -o "-c max_prepared_transactions=2"`);
+      const sql = (statement: string) => a.sql(statement);
+      const expectBelongings = await createBelongings(sql);
+      await sql("CREATE UNLOGGED TABLE cache AS SELECT 7");
       token = tokenIn(await a.run(setup));
+      await expectBelongings(sql);
+      assert.equal(await sql("TABLE cache"), "7");
+      await sql("ROLLBACK PREPARED 'undecided'");
+      await sql("DROP TABLE cache; SELECT pg_drop_replication_slot('feed'), pg_drop_replication_slot('receiver')");
       assert.equal(await asShop(b, a), "42\n7MB");
       assert.match(await a.run("pg_replica config show"), /name: shop/);
       const started = await a.sql("SELECT pg_postmaster_start_time()");

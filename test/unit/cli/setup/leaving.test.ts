@@ -8,7 +8,7 @@ import type { LeavingScope } from "../../../../src/cli/features.js";
 import { requireLeavable } from "../../../../src/cli/leave/membership.js";
 import { deleteSetupFiles } from "../../../../src/cli/leave/own-files.js";
 import { foldOwnFiles, moveConfiguration, resetReplication } from "../../../../src/cli/leave/plain-config.js";
-import { accessOnCommandLine, checkDormantRules } from "../../../../src/cli/node/adopt-access.js";
+import { carriedFromCommandLine, checkDormantRules } from "../../../../src/cli/node/adopt-access.js";
 import { obsoleteLists } from "../../../../src/cli/setup/revocation.js";
 import { emptyLocalIni } from "../../../../src/features/proxy/cli/directory/files.js";
 import { choosePoolers, deleteProxyFiles } from "../../../../src/features/proxy/cli/leaving.js";
@@ -111,13 +111,17 @@ test("an entry that trusts other hosts is found however it is written", async (t
   assert.deepEqual([await unsafeIn(afterBackslash, 13), await unsafeIn(afterBackslash, 14)], [true, false]);
 });
 
-test("adoption takes the access settings of the server's command line into account", async (t) => {
+test("adoption takes the settings of the server's command line into account", async (t) => {
   const node = createNode(t, {
     "postgresql.conf": "",
     "postmaster.opts": 'postgres "-h" "10.0.0.1" "-c" "ssl_crl_file=list" "-c" "work_mem=1MB"\n',
     "pg_hba.conf": "host all all all trust\n",
   });
-  assert.deepEqual(accessOnCommandLine(node.pgdata), { listen_addresses: "10.0.0.1", ssl_crl_file: "list" });
+  assert.deepEqual(carriedFromCommandLine(node.pgdata), {
+    listen_addresses: "10.0.0.1",
+    ssl_crl_file: "list",
+    work_mem: "1MB",
+  });
   assert.deepEqual(await checkDormantRules(node, {}), []);
   rmSync(join(node.pgdata, "postmaster.opts"));
   await assert.rejects(checkDormantRules(node, {}), /would admit clients/);
@@ -126,9 +130,10 @@ test("adoption takes the access settings of the server's command line into accou
 
 test("adoption does not keep the options of a start by pg_upgrade or for maintenance", (t) => {
   const carried = (options: string) =>
-    accessOnCommandLine(createNode(t, { "postmaster.opts": `postgres ${options}\n` }).pgdata);
+    carriedFromCommandLine(createNode(t, { "postmaster.opts": `postgres ${options}\n` }).pgdata);
   assert.deepEqual(carried('"-p" "50432" "-b" "-c" "listen_addresses=" "-c" "unix_socket_permissions=0700"'), {});
   assert.deepEqual(carried('"-c" "listen_addresses=" "-c" "hba_file=/etc/hba"'), { hba_file: "/etc/hba" });
+  assert.deepEqual(carried('"-c" "fsync=off" "-c" "primary_conninfo=host=x" "--config-file=/etc/x"'), {});
 });
 
 test("only the files of setup are deleted from its directory, which goes if that leaves it empty", (t) => {
