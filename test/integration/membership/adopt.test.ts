@@ -283,6 +283,7 @@ test("slots, subscriptions, prepared transactions, the archive and three copies 
   await waitFor("the archived segment", () => existsSync(join(cluster.directory, "archive", segment)));
 
   // One member and one stranger confirm together. The member alone is not enough, and no election relies on it.
+  const ownSlot = await on("b")("SELECT lsn FROM pg_create_physical_replication_slot('of_standby', true)");
   await adopt(cluster, "b");
   await waitForValue(cluster, "a", showList, "FIRST 2 (b, c, pg_replica_adopted, pg_replica_2)");
   await on("a")("CREATE TABLE confirmed_by_both ()");
@@ -307,6 +308,7 @@ test("slots, subscriptions, prepared transactions, the archive and three copies 
   await cluster.run(["switchover", "--candidate", "b", "--yes", ...socket]);
   await cluster.waitForPrimary(["b"]);
   await expectBelongings(on("b"));
+  assert.equal(await on("b")("SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'of_standby'"), ownSlot);
 });
 
 test("an adopted primary whose synchronous standby is gone waits, until the operator leaves quorum mode", async (t) => {
