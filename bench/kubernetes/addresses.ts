@@ -1,13 +1,28 @@
-/** Tries the three URIs in the application's Secret. */
+/** Tries the URIs in the application's Secrets, with the published CAs. */
 import assert from "node:assert/strict";
+import { basename } from "node:path";
+import type { ConnectionOptions } from "node:tls";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { waitFor } from "../../test/harness/wait.js";
-import { type Release, timeoutMs } from "./release.js";
+import { fullName, type Release, timeoutMs } from "./release.js";
+
+/** What libpq would make of a URI's parameters, in a pod that mounts the ConfigMap. */
+async function tlsOf(release: Release, secret: string, key: string): Promise<ConnectionOptions> {
+  const { searchParams } = new URL(await release.secret(secret, key));
+  const { data } = JSON.parse(await release.kubernetes.kubectl("get", "configmap", `${fullName}-ca`, "-ojson"));
+  const ca = data[basename(searchParams.get("sslrootcert") ?? "")] ?? assert.fail(`no CA is published for ${key}`);
+  return searchParams.get("sslmode") === "verify-ca" ? { ca, checkServerIdentity: () => undefined } : { ca };
+}
 
 export async function checkAddresses(release: Release): Promise<void> {
-  for (const key of ["primary", "pooled", "read"]) {
-    const config = await release.address("uris", key);
+  for (const [secret, key] of [
+    ["uris", "primary"],
+    ["uris", "pooled"],
+    ["uris", "read"],
+    ["app", "uri"],
+  ] as const) {
     const hasRightRole = async () => {
+      const config = { ...(await release.address(secret, key)), ssl: await tlsOf(release, secret, key) };
       const { rows } = await withClient(config, (client) => client.query("SELECT pg_is_in_recovery() AS standby"));
       return rows[0].standby === (key === "read");
     };

@@ -25,10 +25,11 @@ export class Release {
     "image.repository": "localhost/pg_replica",
     "image.tag": "latest",
     "image.pullPolicy": "Never",
+    podAntiAffinity: "preferred",
   };
   #pods: readonly Pod[] = [];
   #superuser: pg.ClientConfig = {};
-  /** From the URI in the application's Secret. */
+  /** The pooled address, whose clients get no error in a switchover. */
   service: pg.ClientConfig = {};
   /** As of the last `waitForHealthy`. */
   primary = "";
@@ -65,7 +66,7 @@ export class Release {
   }
 
   async readSecrets(): Promise<void> {
-    this.service = await this.address("app", "uri");
+    this.service = await this.address("uris", "pooled");
     this.#superuser = { user: "postgres", password: await this.secret("cluster", "superuser-password") };
   }
 
@@ -103,6 +104,7 @@ export class Release {
     return {
       ...this.service,
       ...this.#superuser,
+      port: 5432,
       get host() {
         return address();
       },

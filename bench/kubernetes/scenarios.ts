@@ -5,7 +5,7 @@ import { checkAddresses } from "./addresses.js";
 import { copyNamespace, rebuildFromRepository, setUpBackups } from "./copies.js";
 import { fullName, podName, type Release, releaseName, timeoutMs } from "./release.js";
 import { checkSidecars } from "./sidecar.js";
-import { changeValues, updateWithPodDown } from "./updates.js";
+import { changeValues, keepApplicationsWorking, updateWithPodDown } from "./updates.js";
 
 export interface Scenario {
   /** If true, no client may see an error. */
@@ -101,6 +101,7 @@ export const scenarios: Readonly<Record<string, Scenario>> = {
       }
     },
   },
+  "kept-uris": { isPlanned: true, run: keepApplicationsWorking },
   // Another Secret replaces the poolers too, whose clients must reconnect.
   "changed-values": { isPlanned: false, run: changeValues },
   "pod-down": { isPlanned: false, run: updateWithPodDown },

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { waitFor } from "../../test/harness/wait.js";
 import { checkAddresses } from "./addresses.js";
-import { podName, type Release, timeoutMs, waitOptions } from "./release.js";
+import { fullName, podName, type Release, timeoutMs, waitOptions } from "./release.js";
 
 export async function changeValues(release: Release): Promise<void> {
   const { kubernetes } = release;
@@ -31,6 +31,31 @@ export async function changeValues(release: Release): Promise<void> {
   await release.waitForHealthy();
   assert.deepEqual(await release.query(podName(0), "SHOW lock_timeout"), [{ lock_timeout: "0" }]);
   // Every pod has another IP address by now.
+  await checkAddresses(release);
+}
+
+/** An upgrade keeps the URIs that applications use, and strands no pod. A rotated CA reaches the applications. */
+export async function keepApplicationsWorking(release: Release): Promise<void> {
+  const { kubernetes } = release;
+  await assert.rejects(release.declare({ podAntiAffinity: "required" }), /both run on node.*podAntiAffinity=preferred/);
+  await assert.rejects(release.declare({ "proxyService.enabled": "false" }), /needs proxyService.enabled/);
+
+  const name = `${fullName}-uris`;
+  const { metadata, ...secret } = JSON.parse(await kubernetes.kubectl("get", "secret", name, "-ojson"));
+  const unverified = (await release.secret("uris", "primary")).replace(/\?.*/, "?sslmode=require");
+  const { labels, annotations } = metadata;
+  await kubernetes.kubectl("delete", "secret", name);
+  await kubernetes.create("secrets", {
+    ...secret,
+    metadata: { name, labels, annotations },
+    stringData: { primary: unverified },
+  });
+  await release.apply();
+  assert.equal(await release.secret("uris", "primary"), unverified);
+  await kubernetes.kubectl("delete", "secret", name);
+  await release.apply();
+
+  await release.command("rotate", "ca", "--confirm", "--yes");
   await checkAddresses(release);
 }
 

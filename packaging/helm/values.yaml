@@ -47,8 +47,9 @@ resources:
   requests: { cpu: 250m }
   limits: { memory: 1Gi }
 
-# "required" never puts two database pods in one topology domain. Use it in production.
-podAntiAffinity: preferred
+# "required" never puts two database pods in one topology domain, so each needs a machine of its own.
+# "preferred" is for trials on fewer machines. It can put all copies of the data on one.
+podAntiAffinity: required
 topologyKey: kubernetes.io/hostname
 # Merged with the above.
 affinity: {}
@@ -62,7 +63,7 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# The database pods' account. It may only read the size of their StatefulSet.
+# The database pods' account. It may only read the size of their StatefulSet, and publish the cluster's CA in one ConfigMap.
 serviceAccount:
   annotations: {}
 
@@ -112,7 +113,7 @@ pooler:
   extraUsers: []
   # PgBouncer's settings, such as "default_pool_size: 40".
   parameters: {}
-  # A Secret of type kubernetes.io/tls, for clients that verify the server. By default, the certificate is self-signed.
+  # A Secret of type kubernetes.io/tls for the pooled address. By default, one is generated, unless auth.existingSecret is set.
   tlsSecret: ""
   resources:
     requests: { cpu: 100m, memory: 128Mi }
@@ -129,6 +130,8 @@ backup:
   optionsSecret: ""
   # A Secret whose key "passphrase" encrypts the repository.
   passphraseSecret: ""
+  # Declines encryption. A new repository in S3, Azure or SFTP needs either this or a passphrase.
+  noEncryption: false
   # If all volumes are empty, rebuild the cluster from the repository.
   # Without this, empty volumes wait if the repository has backups.
   restore: false

@@ -38,6 +38,7 @@ restart_on_new_destination() {
 # The subshells leave these processes to tini.
 (restart_on_new_destination &)
 (bash /chart/passwords.sh &)
+(bash /chart/publish-ca.sh &)
 # The entry point would warn that it ignores a new password, which passwords.sh applies.
 [ ! -e "$PGDATA.node" ] || unset POSTGRES_PASSWORD_FILE
 

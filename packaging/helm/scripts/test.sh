@@ -13,13 +13,18 @@ expect() {
 }
 
 PGPASSWORD=$(cat /secrets/password)
-export PGPASSWORD PGSSLMODE=require PGCONNECT_TIMEOUT=10
+export PGPASSWORD PGSSLMODE=verify-ca PGSSLROOTCERT=/ca/ca.crt PGCONNECT_TIMEOUT=10
+# The chart has the pooled address's CA only if it has generated the certificate.
+pooled_mode=require
+[ ! -e /ca/pooler.crt ] || pooled_mode=verify-full
+expect_pooled() { PGSSLMODE=$pooled_mode PGSSLROOTCERT=/ca/pooler.crt expect "$@"; }
+
 can_write="SELECT txid_current() > 0 AND NOT current_setting('transaction_read_only')::boolean"
-expect "the application can write" "$1" "$can_write"
+expect_pooled "the application can write" "$1" "$can_write"
 expect "the application can read" "$2" "SELECT true"
 if [ -n "${CHART_PROXY:-}" ]; then
   PGPORT=5000 expect "the primary address accepts writes" "$CHART_PROXY" "$can_write"
-  PGPORT=6432 expect "the pooled address accepts writes" "$CHART_PROXY" "$can_write"
+  PGPORT=6432 expect_pooled "the pooled address accepts writes" "$CHART_PROXY" "$can_write"
   PGPORT=5001 expect "the read address answers" "$CHART_PROXY" "SELECT true"
 fi
 

@@ -98,6 +98,21 @@ podAntiAffinity:
 {{ .Values.auth.existingClusterSecret | default (printf "%s-cluster" (include "pg-replica.fullname" .)) }}
 {{- end }}
 
+{{/* Empty if the chart generates no certificate for the pooled address. With existing Secrets, every rendering must be the same. */}}
+{{- define "pg-replica.generatedTlsSecret" -}}
+{{ if not (or .Values.pooler.tlsSecret .Values.auth.existingSecret) }}{{ include "pg-replica.fullname" . }}-pooler-tls{{ end }}
+{{- end }}
+
+{{/* Where the URIs expect the ConfigMap of the CAs in an application's pod. */}}
+{{- define "pg-replica.caDirectory" -}}
+/etc/{{ include "pg-replica.fullname" . }}-ca
+{{- end }}
+
+{{/* The TLS parameters of an address that passes a node's certificate on. That names no Service, but its CA serves only this cluster. */}}
+{{- define "pg-replica.nodeTls" -}}
+sslmode=verify-ca&sslrootcert={{ include "pg-replica.caDirectory" . }}/ca.crt
+{{- end }}
+
 {{/* A source of a projected volume. Takes a list of a Secret, its key, and the file's name if that differs. */}}
 {{- define "pg-replica.secretFile" -}}
 secret: { name: {{ first . | quote }}, items: [{ key: {{ index . 1 }}, path: {{ last . }} }] }

@@ -89,6 +89,9 @@ spec:
         {{- range $repository }}
         - {{ include "pg-replica.literal" . }}
         {{- end }}
+        {{- if .Values.backup.noEncryption }}
+        - --no-encryption
+        {{- end }}
       env:
         - { name: PG_REPLICA_NODE_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
       resources: {{- toYaml .Values.backup.resources | nindent 8 }}

@@ -25,8 +25,11 @@
   {{- fail (printf "persistence.copiedTo or movedTo is %q, but this release is in namespace %q; see \"Copies\" in docs/setup/kubernetes.md" $destination .Release.Namespace) }}
 {{- end }}
 {{- $host := dig "data" "host" "" (lookup "v1" "Secret" .Release.Namespace (print $name "-app")) | b64dec }}
-{{- if and $host (not .Values.auth.existingSecret) (not (hasPrefix (printf "%s.%s." $name .Release.Namespace) $host)) }}
+{{- if and $host (not .Values.auth.existingSecret) (not (regexMatch (printf "^%s(-proxy)?[.]%s[.]" $name .Release.Namespace) $host)) }}
   {{- fail (printf "Secret \"%s-app\" is a copy, which leads applications to %s; run \"kubectl delete secret -n %s -l app.kubernetes.io/instance=%s\", and set persistence.copiedTo or movedTo" $name $host .Release.Namespace .Release.Name) }}
+{{- end }}
+{{- if and (hasPrefix (print $name "-proxy.") $host) (not (or .Values.auth.existingSecret (include "pg-replica.proxyService" .))) }}
+  {{- fail (printf "the \"uri\" in Secret \"%s-app\" needs proxyService.enabled; if no application uses it, also set auth.existingSecret=%s-app" $name $name) }}
 {{- end }}
 
 {{- $selector := include "pg-replica.selector" (list . "postgres") | fromYaml }}
@@ -55,6 +58,30 @@
 {{- $size := dig "spec" "replicas" 0 $running | int }}
 {{- if le (mul 2 .Values.replicaCount) $size }}
   {{- fail (printf "the remaining pods would be no majority of %d if the others failed to leave; set replicaCount to %d first" $size (add1 (div $size 2))) }}
+{{- end }}
+
+{{- /* A repository that the running pods already name is not new, so it needs no choice. */}}
+{{- with .Values.backup }}
+  {{- $isInUse := contains (print "--repo=" .repository | toJson) (toJson $running) }}
+  {{- if and .passphraseSecret .noEncryption }}
+    {{- fail "backup.passphraseSecret and backup.noEncryption are both set; use only one" }}
+  {{- else if and .repository (not (or .passphraseSecret .noEncryption $isInUse)) }}
+    {{- fail "backup.repository would get the data and the configuration's secrets unencrypted; set backup.passphraseSecret, or decline with backup.noEncryption=true" }}
+  {{- end }}
+{{- end }}
+
+{{- /* A replaced pod may be unable to return to a machine that it shares, and its volume may not let it go elsewhere. */}}
+{{- if eq .Values.podAntiAffinity "required" }}
+  {{- $occupants := dict }}
+  {{- range until (min $size .Values.replicaCount | int) }}
+    {{- $podName := printf "%s-%d" $name . }}
+    {{- with dig "spec" "nodeName" "" (lookup "v1" "Pod" $.Release.Namespace $podName) }}
+      {{- if and (hasKey $occupants .) (not (dig "podAntiAffinity" "requiredDuringSchedulingIgnoredDuringExecution" "" ($.Values.affinity | default dict))) }}
+        {{- fail (printf "%s and %s both run on %s, so podAntiAffinity=required could leave one of them unschedulable; move one to another machine first, or add --set podAntiAffinity=preferred" (get $occupants .) $podName .) }}
+      {{- end }}
+      {{- $_ := set $occupants . $podName }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 
 {{- /*

@@ -1,4 +1,5 @@
-{{- $name := include "pg-replica.fullname" . -}}
+{{- $name := include "pg-replica.fullname" . }}
+{{- $tlsSecret := .Values.pooler.tlsSecret | default (include "pg-replica.generatedTlsSecret" .) -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -28,7 +29,7 @@ spec:
             - {{ print "--admit=" (join "," .) | quote }}
             {{- end }}
             {{- end }}
-            {{- if .Values.pooler.tlsSecret }}
+            {{- if $tlsSecret }}
             - --cert=/secrets/tls.crt
             - --key=/secrets/tls.key
             {{- end }}
@@ -74,6 +75,6 @@ spec:
             defaultMode: 288 # 0440
             sources:
               - {{ include "pg-replica.secretFile" (list (include "pg-replica.clusterSecret" .) "join-secret") }}
-              {{- with .Values.pooler.tlsSecret }}
+              {{- with $tlsSecret }}
               - secret: { name: {{ quote . }} }
               {{- end }}

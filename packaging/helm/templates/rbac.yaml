@@ -11,6 +11,7 @@ metadata:
   {{- include "pg-replica.metadata" (list . "postgres" "") | nindent 2 }}
 rules:
   - { apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [{{ $name }}], verbs: [get] }
+  - { apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-ca], verbs: [patch] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

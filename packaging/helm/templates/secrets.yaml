@@ -21,8 +21,17 @@ data:
 {{- if not .Values.auth.existingSecret }}
 {{- $kept := (lookup "v1" "Secret" .Release.Namespace (include "pg-replica.appSecret" .)).data | default dict }}
 {{- $password := get $kept "password" | b64dec | default (randAlphaNum 32) }}
-{{- $start := printf "postgresql://%s:%s@%s" .Values.auth.username (urlquery $password | replace "+" "%20") $name }}
-{{- $end := printf ".%s:5432/%s?sslmode=require" (include "pg-replica.domain" .) .Values.auth.database }}
+{{- $start := printf "postgresql://%s:%s@" .Values.auth.username (urlquery $password | replace "+" "%20") }}
+{{- $domain := include "pg-replica.domain" . }}
+{{- $proxy := include "pg-replica.proxyService" . }}
+{{- $direct := printf "/%s?%s" .Values.auth.database (include "pg-replica.nodeTls" .) }}
+{{- $pooled := printf "/%s?sslmode=verify-full" .Values.auth.database }}
+{{- if include "pg-replica.generatedTlsSecret" . }}
+{{- $pooled = printf "%s&sslrootcert=%s/pooler.crt" $pooled (include "pg-replica.caDirectory" .) }}
+{{- end }}
+{{- $host := printf "%s.%s" ($proxy | default $name) $domain }}
+{{- $port := empty $proxy | ternary "5432" "5000" }}
+{{- /* The addresses of an existing Secret stay as they are, because running applications depend on them. */}}
 ---
 apiVersion: v1
 kind: Secret
@@ -32,19 +41,19 @@ metadata:
     helm.sh/resource-policy: keep
 immutable: true
 data:
-  host: {{ printf "%s.%s" $name (include "pg-replica.domain" .) | b64enc | quote }}
-  port: {{ b64enc "5432" | quote }}
+  host: {{ $kept.host | default (b64enc $host) | quote }}
+  port: {{ $kept.port | default (b64enc $port) | quote }}
   database: {{ b64enc .Values.auth.database | quote }}
   username: {{ b64enc .Values.auth.username | quote }}
   password: {{ b64enc $password | quote }}
-  uri: {{ print $start $end | b64enc | quote }}
-  read-uri: {{ print $start "-read" $end "&options=--default_transaction_read_only%3Don" | b64enc | quote }}
-{{- if include "pg-replica.proxyService" . }}
+  uri: {{ $kept.uri | default (print $start $host ":" $port (empty $proxy | ternary $pooled $direct) | b64enc) | quote }}
+  read-uri: {{ get $kept "read-uri" | default (print $start $name "-read." $domain ":5432" $direct "&options=--default_transaction_read_only%3Don" | b64enc) | quote }}
+{{- if $proxy }}
 {{- /*
 An immutable Secret cannot gain keys in an upgrade, or lose them in a rollback, so these have their own.
-They name no namespace, so that a copy of them does not lead to the original.
+They name no namespace, so that a copy of them does not lead to the original. They are kept only with the password that they contain.
 */}}
-{{- $path := printf "/%s?sslmode=require" .Values.auth.database }}
+{{- $uris := and $kept (lookup "v1" "Secret" .Release.Namespace (print $name "-uris")).data | default dict }}
 ---
 apiVersion: v1
 kind: Secret
@@ -52,8 +61,8 @@ metadata:
   {{- include "pg-replica.metadata" (list . "postgres" "-uris") | nindent 2 }}
 immutable: true
 data:
-  primary: {{ print $start "-proxy:5000" $path | b64enc | quote }}
-  pooled: {{ print $start "-proxy:6432" $path | b64enc | quote }}
-  read: {{ print $start "-proxy:5001" $path | b64enc | quote }}
+  primary: {{ $uris.primary | default (print $start $proxy ":5000" $direct | b64enc) | quote }}
+  pooled: {{ $uris.pooled | default (print $start $proxy ":6432" $pooled | b64enc) | quote }}
+  read: {{ $uris.read | default (print $start $proxy ":5001" $direct | b64enc) | quote }}
 {{- end }}
 {{- end }}

@@ -2,6 +2,7 @@
 // @tier release
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { parseAllDocuments } from "yaml";
@@ -60,13 +61,16 @@ test("the pooled address applies the access rules, with or without the other add
   }
 });
 
+const nodeTls = "sslmode=verify-ca&sslrootcert=/etc/db-pg-replica-ca/ca.crt";
+const poolerTls = "sslmode=verify-full&sslrootcert=/etc/db-pg-replica-ca/pooler.crt";
+
 const awkward = `it's "$(HOME)": #1`;
 const everything = {
   auth: { existingSecret: "own-app", existingClusterSecret: "own-cluster" },
   initScriptsConfigMap: "scripts",
   parameters: { cluster_name: awkward, autovacuum_freeze_max_age: 500_000_000, jit: false },
   persistence: { storageClass: "fast" },
-  podAntiAffinity: "required",
+  podAntiAffinity: "preferred",
   podLabels: { team: "orders" },
   imagePullSecrets: [{ name: "registry" }],
   tolerations: [{ operator: "Exists" }],
@@ -117,17 +121,17 @@ test("a change of replicaCount replaces no pod", () => {
   assert.deepEqual(templates(render({ replicaCount: 5 })), templates(plain));
 });
 
-test("the generated Secrets have the URI, outlast the release and cannot be overwritten", () => {
+test("the generated Secrets have the URI of the primary address, outlast the release and cannot be overwritten", () => {
   const secrets = ofKind(plain, "Secret");
   const kept = [true, { "helm.sh/resource-policy": "keep" }];
   assert.deepEqual(
     secrets.map(({ immutable, metadata }) => [immutable, metadata.annotations]),
-    [kept, kept, [true, undefined]],
+    [kept, kept, [true, undefined], kept],
   );
   const { uri = "", password = "" } = secrets.find(({ metadata }) => metadata.name === "db-pg-replica-app")?.data ?? {};
   assert.equal(
     atob(uri),
-    `postgresql://app:${atob(password)}@db-pg-replica.shop.svc.cluster.local:5432/app?sslmode=require`,
+    `postgresql://app:${atob(password)}@db-pg-replica-proxy.shop.svc.cluster.local:5000/app?${nodeTls}`,
   );
 });
 
@@ -150,9 +154,34 @@ test("the three addresses leave the released Services and the keys of the immuta
   assert.deepEqual(services({ service, proxyService: { enabled: false } }), released);
   const [, app = {}, uris] = ofKind(plain, "Secret").map(({ data }) => data);
   assert.deepEqual(Object.keys(app), ["host", "port", "database", "username", "password", "uri", "read-uri"]);
-  const uri = (port: number) =>
-    btoa(`postgresql://app:${atob(app.password ?? "")}@db-pg-replica-proxy:${port}/app?sslmode=require`);
-  assert.deepEqual(uris, { primary: uri(5000), pooled: uri(6432), read: uri(5001) });
+  const uri = (port: number, tls = nodeTls) =>
+    btoa(`postgresql://app:${atob(app.password ?? "")}@db-pg-replica-proxy:${port}/app?${tls}`);
+  assert.deepEqual(uris, { primary: uri(5000), pooled: uri(6432, poolerTls), read: uri(5001) });
+});
+
+test("the published CA verifies the pooled address under the names in the URIs", () => {
+  const dataOf = (name: string) => plain.find(({ metadata }) => metadata.name === `db-pg-replica-${name}`)?.data ?? {};
+  const served = new X509Certificate(atob(dataOf("pooler-tls")["tls.crt"] ?? ""));
+  assert(served.verify(new X509Certificate(dataOf("ca")["pooler.crt"] ?? "").publicKey));
+  const [, app] = ofKind(render({ proxyService: { enabled: false } }), "Secret");
+  for (const uri of [dataOf("uris").pooled, app?.data?.uri]) {
+    const { hostname, search } = new URL(atob(uri ?? ""));
+    assert.deepEqual([served.checkHost(hostname), search], [hostname, `?${poolerTls}`]);
+  }
+  assert.match(JSON.stringify(ofKind(plain, "Deployment")), /--cert=.*"db-pg-replica-pooler-tls"/);
+});
+
+test("database pods never share a machine, unless the values allow it", () => {
+  const rules = (all: Manifest[]) => JSON.stringify(ofKind(all, "StatefulSet")).match(/\w+(?=DuringScheduling)/g);
+  assert.deepEqual([rules(plain), rules(full)], [["required"], ["preferred"]]);
+});
+
+test("only backup setup is told that encryption is declined, because a restore has no such option", () => {
+  const [pod] = templates(ofKind(render({ backup: { repository: "s3://b", noEncryption: true } }), "StatefulSet"));
+  assert.deepEqual(
+    pod?.spec.containers.map((one) => JSON.stringify(one).includes("--no-encryption")),
+    [false, true],
+  );
 });
 
 test("a client stays on one pod of a Service, so that its cancel requests arrive, unless a load balancer could refuse that", () => {
@@ -212,7 +241,10 @@ test("the PodMonitor is optional", () => {
 
 test("each kind of repository that needs no volume reaches the container", () => {
   for (const repository of ["azure://c/p", "sftp://user@vault:2222/p"])
-    assert(JSON.stringify(render({ backup: { repository } })).includes(`"--repo=${repository}"`), repository);
+    assert(
+      JSON.stringify(render({ backup: { repository, passphraseSecret: "p" } })).includes(`"--repo=${repository}"`),
+      repository,
+    );
 });
 
 test("parameters and the restore target reach the container unchanged", () => {
@@ -234,6 +266,8 @@ test("invalid values are refused with their name", () => {
     [{ auth: { username: "postgres" } }, /auth.username "postgres" is reserved/],
     [{ fullnameOverride: "x".repeat(53) }, /at most 52 characters/],
     [{ backup: { repository: "s3://b", existingClaim: "c" } }, /both set/],
+    [{ backup: { repository: "s3://b" } }, /set backup.passphraseSecret, or decline with backup.noEncryption=true/],
+    [{ backup: { repository: "s3://b", passphraseSecret: "p", noEncryption: true } }, /both set/],
     [{ idlePods: ["first"] }, /idlePods/],
     [{ persistence: { copiedTo: "staging" } }, /this release is in namespace "shop"/],
     [{ persistence: { copiedTo: "shop", movedTo: "shop" } }, /both set/],

@@ -25,8 +25,10 @@ spec:
       volumeMounts:
         - { name: chart, mountPath: /chart }
         - { name: secrets, mountPath: /secrets }
+        - { name: ca, mountPath: /ca }
   volumes:
     - { name: chart, configMap: { name: {{ $name }} } }
+    - { name: ca, configMap: { name: {{ $name }}-ca } }
     - name: secrets
       projected:
         sources:
