@@ -87,8 +87,3 @@
       ansible.builtin.debug:
         var: pg_replica_url
       when: pg_replica_url is defined
-
-    - name: Show the URL that also verifies the server
-      ansible.builtin.debug:
-        var: pg_replica_verified_url
-      when: pg_replica_verified_url | default(none) is truthy

@@ -52,8 +52,9 @@ services:
     network_mode: service:app-network
     depends_on: { app-proxy: { condition: service_healthy } }
     environment:
-      DATABASE_URL: postgresql://postgres@127.0.0.1:5000/postgres?sslmode=require
+      DATABASE_URL: postgresql://postgres@127.0.0.1:5000/postgres?sslmode=verify-full&sslrootcert=/var/lib/pg_replica-proxy.public/ca.crt
       PGPASSWORD: ${POSTGRES_PASSWORD:?}
+    volumes: ["app-ca:/var/lib/pg_replica-proxy.public:ro"]
     entrypoint: [sh, -c, 'exec psql "$$DATABASE_URL" "$$@"', psql]
     command: [--no-psqlrc]
     healthcheck: { disable: true }
@@ -63,6 +64,8 @@ services:
     network_mode: service:app-network
     command: [proxy]
     environment: *cluster
+    # The proxy keeps the certificates here with which the application verifies the servers.
+    volumes: ["app-ca:/var/run/postgresql/pooler.public"]
   # A container that restarts gets a new network, so the application and its proxy share that of a third. Publish ports here.
   app-network:
     <<: *common
@@ -84,3 +87,4 @@ volumes:
   b:
   c:
   backups:
+  app-ca:

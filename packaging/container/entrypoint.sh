@@ -33,8 +33,13 @@ give_volume_to_postgres() {
   done
 }
 
+give_proxy_to_postgres() {
+  chown postgres /var/run/postgresql
+  [ ! -d /var/run/postgresql/pooler.public ] || chown -h postgres /var/run/postgresql/pooler.public
+}
+
 become_postgres() {
-  if [ "$1" = pooler ]; then chown postgres /var/run/postgresql; else give_volume_to_postgres; fi
+  if [ "$1" = pooler ]; then give_proxy_to_postgres; else give_volume_to_postgres; fi
   HOME=$(getent passwd postgres | cut -d: -f6) exec setpriv --reuid=postgres --regid=postgres --init-groups "$0" "$@"
 }
 

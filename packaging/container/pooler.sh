@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs PgBouncer, its controller and, with --proxies, HAProxy, as the generated units do on a machine. Nothing here has to outlast the container.
+# Runs PgBouncer, its controller and, with --proxies, HAProxy, as the generated units do on a machine.
 set -eu
 directory=/var/run/postgresql/pooler
 credentials=/var/run/postgresql/credentials
@@ -10,8 +10,12 @@ if [ -L "$credentials" ]; then
 fi
 
 # Registering the proxy takes a member's credentials, which PgBouncer must not be able to read.
-rm -rf "$directory" "$credentials"
-mkdir -m 700 "$directory" "$credentials"
+rm -rf "$credentials"
+(umask 077 && mkdir -p "$directory" "$credentials")
+# PgBouncer's certificate outlasts a restart, because some drivers read the file that verifies it only once.
+find "$directory" -mindepth 1 ! -name pooler.crt ! -name pooler.key -delete
+# For the applications' copy of the CA. It is usually a volume that they share.
+mkdir -p "$directory.public"
 trap 'exit 0' TERM INT
 pg_replica proxy container --directory "$directory" "$@" &
 wait $!

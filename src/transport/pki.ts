@@ -35,6 +35,12 @@ export interface Subject {
  */
 export const loopbackHosts: readonly string[] = ["localhost", "127.0.0.1", "::1"];
 
+/** True if the data nodes' certificates from these CAs have the `loopbackHosts`. */
+export function coversLoopback(ca: string): boolean {
+  const authorities = parseCertificates(ca);
+  return authorities.length > 0 && authorities.every(isOwnAuthority);
+}
+
 /** Before version 15, libpq looks for an IP address only among the DNS names. */
 export function alternativeNames(hosts: readonly string[]): string {
   return [...new Set(hosts)].flatMap((host) => [`DNS:${host}`, ...(isIP(host) === 0 ? [] : [`IP:${host}`])]).join();

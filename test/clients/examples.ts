@@ -92,6 +92,7 @@ export interface Client {
   readonly password: string;
   /** The command that enters the network of the client's host. */
   readonly enter?: readonly string[];
+  readonly env?: Readonly<Record<string, string>>;
 }
 
 /** These take the URL of one proxy as it is, so `uri --driver` does not know them. */
@@ -121,9 +122,18 @@ export function loopOf(driver: ExampleName, page: string): Program {
   return { language, code: language === "go" ? loop.replace('"os"', '"os"; "time"') : loop };
 }
 
+/** Version 3 has another parser, and selects a host differently. It takes the CA as the clients page says. */
+export function withPostgresJs3(program: Program, client: Client): [Program, Client] {
+  const [parameter = "", file = ""] = /&sslrootcert=([^&]*)/.exec(client.uri) ?? [];
+  return [
+    { ...program, code: program.code.replace('"postgres"', '"postgres-3"') },
+    { ...client, uri: client.uri.replace(parameter, ""), env: { NODE_EXTRA_CA_CERTS: decodeURIComponent(file) } },
+  ];
+}
+
 export function startProgram(
   { language, code }: Program,
-  { uri, password, enter = [] }: Client,
+  { uri, password, enter = [], env: more }: Client,
 ): ChildProcessWithoutNullStreams {
   const { file, command } = languages[language];
   const [program = "", ...args] = [...enter, ...command()];
@@ -132,7 +142,7 @@ export function startProgram(
   const javaClass = `class Example { public static void main(String[] args) throws Exception {\n${code}} }`;
   writeFileSync(join(directory, file), language === "java" ? javaClass : code);
   const env = { PATH: process.env.PATH, LANG: "C.UTF-8", HOME: directory, DATABASE_URL: uri, PGPASSWORD: password };
-  const child = spawn(program, [...args, file], { cwd: directory, env });
+  const child = spawn(program, [...args, file], { cwd: directory, env: { ...env, ...more } });
   return child.on("close", () => rmSync(directory, { recursive: true }));
 }
 

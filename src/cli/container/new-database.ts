@@ -51,7 +51,7 @@ export async function createDatabase(container: Container, scriptRunner: string,
   if (plan.memorySizing !== false) await startSizing(pgdata);
   const method = database.authMethod || (await readSetting({ ...plan, name: "password_encryption" }));
   if (method === "trust") terminal.note("warning: anyone who reaches the server's port can log in without a password");
-  editRawFile(join(pgdata, "pg_hba.conf"), (text) => appendLines(text ?? "", [`host all all all ${method}`]));
+  editRawFile(join(pgdata, "pg_hba.conf"), (text) => appendLines(text ?? "", [`hostssl all all all ${method}`]));
   runScripts(container, scriptRunner);
 }
 

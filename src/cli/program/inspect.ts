@@ -65,11 +65,16 @@ function addShowCommands(program: Command, terminal: Terminal): void {
       seconds(0, 32_767),
     )
     .addOption(
-      keywordOption("--sslmode <mode>", "TLS mode (default: require, if the nodes use TLS)", sslModes).default(
-        undefined,
-      ),
+      keywordOption(
+        "--sslmode <mode>",
+        "TLS mode (default: verify the server, if the nodes verify one another)",
+        sslModes,
+      ).default(undefined),
     )
-    .option("--sslrootcert <location>", "path of the CA certificate on the client; turns on verification")
+    .option(
+      "--sslrootcert <location>",
+      "path of the CA certificate on the client (default: a local proxy's copy, or else the nodes' path)",
+    )
     .action(async (flags: TargetFlags & UriOptions) =>
       (await import("../routing/uri.js")).runUri(await agentOf(flags), flags, terminal),
     );

@@ -146,7 +146,8 @@ function postgresJs(connection: Connection, warn: Warn): string {
   if (socketTimeout) throw unsupported(connection, "--socket-timeout", "query_timeout");
   const needsVersion4 = (what: string, option: string) =>
     warn(`Postgres.js 3 cannot read ${what} from a URI; upgrade it, or use its option "${option}" instead`);
-  if (tls.sslrootcert !== undefined) needsVersion4("sslrootcert", "ssl");
+  if (tls.sslrootcert !== undefined)
+    warn("Postgres.js 3 cannot read sslrootcert from a URI; upgrade it, or move that path to NODE_EXTRA_CA_CERTS");
   if (needsEscapes(dbname)) needsVersion4("this database name", "database");
   if (endpoints.some(({ host }) => host.includes(":"))) needsVersion4("an IPv6 address", "host");
   return standardUri(connection, {

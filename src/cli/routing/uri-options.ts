@@ -31,4 +31,6 @@ export interface UriOptions {
   readonly sslmode?: string;
   /** A path on the client's machine. */
   readonly sslrootcert?: string;
+  /** True if the nodes' certificates are known to name 127.0.0.1. This is not a flag. */
+  readonly coversLoopback?: boolean;
 }

@@ -3,23 +3,27 @@
 import { isIPv6 } from "node:net";
 import { bracketed } from "../../control/diagnosis/view.js";
 import type { NodeView, ProxyView } from "../../control/view/node-view.js";
-import { parseConninfo } from "../../postgres/client/conninfo.js";
+import { readText } from "../../storage/limited-read.js";
 import { isLoopback } from "../../transport/addresses.js";
-import { loopbackHosts } from "../../transport/pki.js";
+import { coversLoopback } from "../../transport/pki.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
-import { type Connection, type Endpoint, uriFormats, type Warn } from "./drivers.js";
+import { type Endpoint, uriFormats, type Warn } from "./drivers.js";
 import { pooledLimits } from "./pooled-limits.js";
 import { remoteProxyNotice } from "./remote-proxies.js";
 import { connectTimeoutSeconds, jdbcConnectTimeoutSeconds } from "./timeouts.js";
+import { nodeVerification, type Route, tlsParameters } from "./tls.js";
 import type { AddressName, UriOptions } from "./uri-options.js";
 
 const defaultPorts = { primary: 5000, read: 5001, pooled: 6432 } as const;
 
 export async function runUri(agent: AgentClient, options: UriOptions, terminal: Terminal): Promise<void> {
   const notes: string[] = [];
-  terminal.print(clientUri(await readView(agent), options, (text) => notes.push(text)));
+  const view = await readView(agent);
+  // Only a node has the file. Elsewhere, the URI does not count on the loopback names.
+  const ca = await readText(nodeVerification(view)?.sslrootcert ?? "").catch(() => "");
+  terminal.print(clientUri(view, { ...options, coversLoopback: coversLoopback(ca) }, (text) => notes.push(text)));
   for (const note of notes) terminal.note(note);
 }
 
@@ -29,11 +33,14 @@ export function clientUri(view: NodeView, options: UriOptions, warn: Warn = () =
   if (address === undefined && proxy !== undefined) {
     throw new CliError("bad-usage", "--proxy needs --address", "Add --address primary, pooled or read.");
   }
-  const endpoints = address === undefined ? nodeEndpoints(view, options) : proxyEndpoints(view, address, proxy, warn);
+  const route =
+    address === undefined
+      ? { endpoints: nodeEndpoints(view, options), isLocal: false }
+      : proxyRoute(view, address, proxy, warn);
   // asyncpg has no timeout in its URI, and gets a warning of its own.
   if (address === undefined && driver !== "asyncpg") warn(proxyAdvice(options));
-  const tls = tlsParameters(view, options, endpoints, warn);
-  return uriFormats[driver]({ ...options, endpoints, tls, leaseMs: view.leaseMs }, warn);
+  const tls = tlsParameters(view, options, route, warn);
+  return uriFormats[driver]({ ...options, endpoints: route.endpoints, tls, leaseMs: view.leaseMs }, warn);
 }
 
 export function proxyAdvice({ driver, connectTimeout }: Pick<UriOptions, "driver" | "connectTimeout">): string {
@@ -50,16 +57,17 @@ function nodeEndpoints({ members, primary }: NodeView, { driver }: UriOptions): 
   return nodes;
 }
 
-function proxyEndpoints(view: NodeView, address: AddressName, named: UriOptions["proxy"], warn: Warn): Endpoint[] {
+function proxyRoute(view: NodeView, address: AddressName, named: UriOptions["proxy"], warn: Warn): Route {
   const known = (view.proxies ?? []).flatMap((proxy) => {
     const port = proxy[`${address}Port`];
     return port === undefined ? [] : { ...proxy, port };
   });
   const portOn = (host: string) => known.find((proxy) => proxy.host === host)?.port ?? defaultPorts[address];
   const endpoints = named?.map((text) => parseProxy(text, portOn)) ?? chooseProxies(known, address, warn);
-  const isLocal = (endpoint: Endpoint) =>
-    isLoopback(endpoint.host) || known.some((proxy) => proxy.isLocal && isSameEndpoint(proxy, endpoint));
-  if (!endpoints.every(isLocal)) {
+  const isLocal = endpoints.every(
+    (endpoint) => isLoopback(endpoint.host) || known.some((proxy) => proxy.isLocal && isSameEndpoint(proxy, endpoint)),
+  );
+  if (!isLocal) {
     for (const line of remoteProxyNotice) warn(line);
     const local = known.find((proxy) => proxy.isLocal);
     if (local !== undefined) warn(`For the URI of such a proxy, add --proxy ${bracketed(local.host)}:${local.port}.`);
@@ -68,7 +76,7 @@ function proxyEndpoints(view: NodeView, address: AddressName, named: UriOptions[
     const listed = known.filter((proxy) => endpoints.some((endpoint) => isSameEndpoint(proxy, endpoint)));
     for (const line of limitsOf(listed)) warn(line);
   }
-  return endpoints;
+  return { endpoints, isLocal };
 }
 
 function chooseProxies(known: readonly (ProxyView & Endpoint)[], address: AddressName, warn: Warn): Endpoint[] {
@@ -116,35 +124,4 @@ function limitsOf(poolers: readonly ProxyView[]): readonly string[] {
   const versions = poolers.map(({ pgbouncerVersion }) => pgbouncerVersion ?? "");
   const [oldest] = versions.sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
   return pooledLimits(oldest || null, "pg_replica uri --address primary");
-}
-
-/** If the nodes insist on TLS among themselves, every server offers it, and a client must not settle for less. */
-export function nodesUseTls({ members }: NodeView): boolean {
-  return members.every(
-    ({ role, dsn }) => role === "witness" || /^(require|verify-)/.test(parseConninfo(dsn).get("sslmode") ?? ""),
-  );
-}
-
-/** PgBouncer always requires TLS. Verification is not the default, because only the operator knows where a client keeps the CA certificate. */
-function tlsParameters(
-  view: NodeView,
-  { address, sslmode, sslrootcert }: UriOptions,
-  endpoints: readonly Endpoint[],
-  warn: Warn,
-): Connection["tls"] {
-  const needed = nodesUseTls(view) || address === "pooled" ? "require" : undefined;
-  // Through HAProxy a client gets the certificate of a node, which names at most the loopback address of the proxy's host.
-  const isHaproxy = address === "primary" || address === "read";
-  if (isHaproxy && sslmode === "verify-full" && !endpoints.every(({ host }) => loopbackHosts.includes(host))) {
-    warn(
-      "verify-full fails unless every node's certificate names the proxies' hosts; otherwise use --sslmode verify-ca",
-    );
-  }
-  if (address === "pooled" && sslrootcert && sslmode === undefined) {
-    warn(
-      "if PgBouncer has its self-signed certificate, put each pooler.crt in the CA file; one that does not name its host needs --sslmode verify-ca",
-    );
-  }
-  const verifying = isHaproxy ? "verify-ca" : "verify-full";
-  return { sslmode: sslmode ?? (sslrootcert ? verifying : needed), sslrootcert: sslrootcert || undefined };
 }

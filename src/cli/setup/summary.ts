@@ -1,12 +1,13 @@
 /** What `setup` prints before and after its work. */
 
-import { credentialFiles, credentialsDirectory } from "../../agent/adapters/provisioning/files.js";
+import { credentialsDirectory } from "../../agent/adapters/provisioning/files.js";
 import { describeSetting } from "../../control/config/secrets.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { sizeMemory } from "../../postgres/config/memory-sizing.js";
 import { memoryLimit } from "../../postgres/os/memory.js";
 import { describeChoices } from "../node/database-choices.js";
 import { remoteProxyNotice } from "../routing/remote-proxies.js";
+import { describeCaCopy, nodeVerification, unverifiedWarning } from "../routing/tls.js";
 import { clientUri } from "../routing/uri.js";
 import { setAsideDirectory } from "./debian-files.js";
 import type { Plan } from "./layout.js";
@@ -82,17 +83,20 @@ async function describeMemory({ memorySizing, role, set }: Plan): Promise<string
 export function describeAccess(view: NodeView): string {
   const hasProxies = view.proxies?.some(({ primaryPort, isLocal }) => primaryPort !== undefined && !isLocal) === true;
   const address = hasProxies ? ({ address: "primary" } as const) : {};
+  const verification = nodeVerification(view);
   return [
     `Connection URI ("pg_replica uri${hasProxies ? " --address primary" : ""}" includes nodes that join later):`,
     `  ${clientUri(view, { dbname: "postgres", user: null, ...address })}`,
     ...(hasProxies ? remoteProxyNotice : []),
     ...(view.standbyCluster ? ["Until this cluster is promoted, connect with target_session_attrs=any instead."] : []),
-    `To verify the servers, give clients a copy of ${credentialFiles.ca}, and name it with "pg_replica uri --sslrootcert".`,
+    verification === null
+      ? `Note that ${unverifiedWarning}.`
+      : `It verifies the server, so ${describeCaCopy(verification)}.`,
     "",
     view.standbyCluster
       ? "To admit another application, run this on a node of each cluster, with its network and role:"
       : "To admit an application, run this on any node, with its network and role:",
-    "  pg_replica config allow 192.0.2.0/24 --ssl --user app",
+    "  pg_replica config allow 192.0.2.0/24 --user app",
     ...(hasProxies ? ["If the proxies are outside that network, repeat it with their addresses."] : []),
     // A standby cluster cannot register a proxy.
     ...(view.standbyCluster ? [] : localProxyAdvice),

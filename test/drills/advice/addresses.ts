@@ -23,8 +23,8 @@ async function bindProxies({ app }: Cluster): Promise<void> {
 
 async function checkAndUnbindProxies({ app, application }: Cluster): Promise<void> {
   for (const port of [5000, 6432]) {
-    const url = application.url.replace("127.0.0.1:5000", `${app.address}:${port}`);
-    const connects = () => asApplication(app.network, url, "SELECT").then(() => true);
+    const url = application.url.replace("127.0.0.1:5000", `${app.address}:${port}`).replace("verify-full", "verify-ca");
+    const connects = () => asApplication(app.network, app.machine.fromOutside(url), "SELECT").then(() => true);
     await waitFor(`a login at ${url}`, connects, timeoutMs, pollMs);
   }
   await app.run("pg_replica proxy setup --bind 127.0.0.1 --address 127.0.0.1");

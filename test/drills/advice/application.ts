@@ -1,6 +1,6 @@
 // An application that writes all the time, reconnects after an error, and remembers which rows were acknowledged.
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -9,6 +9,7 @@ import { waitFor } from "../../harness/wait.js";
 import { intoNamespace } from "../../lab/namespaces.js";
 import { asApplication } from "../packages/application-host.js";
 import { pollMs, timeoutMs } from "../packages/machine.js";
+import type { Host } from "./host.js";
 
 /** The keys are random, because a sequence can issue the value of a lost row again. */
 const createTable = "CREATE TABLE IF NOT EXISTS orders (id uuid PRIMARY KEY DEFAULT gen_random_uuid())";
@@ -24,16 +25,16 @@ interface Row {
 }
 
 export class Application {
-  readonly #network: ChildProcess;
+  readonly #host: Pick<Host, "network" | "machine">;
   #url = "";
   #rows: Row[] = [];
   #lastError = "";
   #stopWriting: (() => Promise<void>) | null = null;
   #mayLose: (row: Row) => boolean = () => false;
 
-  /** It runs this machine's psql in `network`, as the role `app` with the password `app`. */
-  constructor(network: ChildProcess) {
-    this.#network = network;
+  /** It runs this machine's psql in the network of `host`, as the role `app` with the password `app`. */
+  constructor(host: Pick<Host, "network" | "machine">) {
+    this.#host = host;
   }
 
   get url(): string {
@@ -59,7 +60,7 @@ export class Application {
   }
 
   query(statement: string): Promise<string> {
-    return asApplication(this.#network, this.#url, statement);
+    return asApplication(this.#host.network, this.#host.machine.fromOutside(this.#url), statement);
   }
 
   /** Waits for another acknowledged row. */
@@ -100,7 +101,12 @@ export class Application {
 
   /** Like the tutorial's client, it has no timeout, so the proxy must close a connection that leads nowhere. */
   async #write(signal: AbortSignal): Promise<void> {
-    const [program = "", ...args] = [...intoNamespace(this.#network), `${bindir}/psql`, "-wXAtq", this.#url];
+    const [program = "", ...args] = [
+      ...intoNamespace(this.#host.network),
+      `${bindir}/psql`,
+      "-wXAtq",
+      this.#host.machine.fromOutside(this.#url),
+    ];
     while (!signal.aborted) {
       const psql = spawn(program, args, { env: { ...process.env, PGPASSWORD: "app" } });
       const kill = () => psql.kill("SIGKILL");

@@ -115,7 +115,7 @@ export async function createTutorialCluster(room: MachineRoom): Promise<Cluster>
   const setUpBackups = () => db1.run("pg_replica backup setup --repo /mnt/backups --yes").then(() => true);
   await waitFor("backups to be set up", setUpBackups, timeoutMs, pollMs);
 
-  const application = new Application(app.network);
+  const application = new Application(app);
   await application.connectTo(/postgresql:\S+/.exec(summary)?.[0] ?? assert.fail(summary));
   return { nodes: [db1, ...others], app, application, hasBackups: true };
 }

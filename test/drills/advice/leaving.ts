@@ -12,7 +12,10 @@ export const leave: Scenario = {
   async run(cluster) {
     const { app, application, nodes } = cluster;
     const { primary, standbys } = await findRoles(cluster);
-    await application.connectTo(application.url.replace("127.0.0.1:5000", primary.address));
+    // The proxy's copy of the CA leaves with the proxy.
+    await app.run("cp /var/lib/pg_replica-proxy.public/ca.crt /root");
+    const direct = application.url.replace("127.0.0.1:5000", primary.address);
+    await application.connectTo(direct.replace(/(?<=sslrootcert=).*/, "/root/ca.crt"));
     const hosts = [app, ...standbys, primary];
     for (const host of hosts) await whenAllowed(host.machine, "leave");
     await application.waitForWrite();

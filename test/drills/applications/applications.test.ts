@@ -10,9 +10,9 @@ import {
   exampleOf,
   goDrivers,
   loopOf,
-  type Program,
   runProgram,
   startProgram,
+  withPostgresJs3,
 } from "../../clients/examples.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
@@ -33,7 +33,7 @@ const routes = {
 const needProxy: readonly DriverName[] = ["asyncpg", "node-postgres"];
 
 /** Their formats need `uri --driver`. */
-const ownFormat: readonly ExampleName[] = ["jdbc", "node-postgres"];
+const ownFormat: readonly ExampleName[] = ["jdbc"];
 
 withMachines("applications", () => {
   const shared = temporaryDirectory();
@@ -46,8 +46,11 @@ withMachines("applications", () => {
     const format = driverNames.find((name) => name === driver) ?? "libpq";
     const output = await db3.run(`pg_replica uri --user app --dbname ${database} --driver ${format} ${flags}`);
     const [uri] = /^(jdbc:)?postgresql:.*/m.exec(output) ?? assert.fail(output);
-    return { uri, password, enter: network.host("app").enter?.(null) ?? assert.fail() };
+    return { uri: withSharedCa(uri), password, enter: network.host("app").enter?.(null) ?? assert.fail() };
   }
+
+  /** The drivers run in the network of the application's host, but do not see its files. */
+  const withSharedCa = (uri: string) => uri.replace(/(?<=sslrootcert=)[^&]+/, encodeURIComponent(`${shared}/ca.crt`));
 
   const onApp = (command: string) => app.run(`export PGPASSWORD=${password}\n${command}`);
 
@@ -98,15 +101,16 @@ withMachines("applications", () => {
       `CREATE ROLE app LOGIN PASSWORD '${password}'; CREATE DATABASE app OWNER app; CREATE DATABASE restored OWNER app`,
     );
     await db1.run(`pg_replica config allow samenet --ssl --user app --yes
-      pg_replica proxy token --user app --dbname app > ${shared}/token
-      cp /var/lib/pg_replica/ca.crt ${shared}`);
+      pg_replica proxy token --user app --dbname app > ${shared}/token`);
     url = /postgresql:\S+/.exec(await app.run(`pg_replica proxy setup --token-file ${shared}/token`))?.[0] ?? "";
+    for (const machine of [app, db1, db2, db3])
+      await machine.run(`cat /var/lib/pg_replica-proxy.public/ca.crt >> ${shared}/ca.crt`);
     await query(routes.primary, "CREATE TABLE visits (page text)");
   });
 
   test("each example runs as printed on the primary address, and verifies the server", async () => {
     await forAll(driverNames, async (driver) => {
-      await runProgram(exampleOf(driver), await client(driver, `${routes.primary} --sslrootcert ${shared}/ca.crt`));
+      await runProgram(exampleOf(driver), await client(driver, routes.primary));
     });
     assert.equal(await query(routes.primary, "SELECT count(*) FROM visits"), String(driverNames.length));
   });
@@ -114,7 +118,7 @@ withMachines("applications", () => {
   test("each example runs with the URL that proxy setup has printed, unless its format differs", async () => {
     await query(routes.primary, "TRUNCATE visits");
     const drivers = [...driverNames, ...goDrivers].filter((driver) => !ownFormat.includes(driver));
-    const target = { ...(await client("libpq", routes.primary)), uri: url };
+    const target = { ...(await client("libpq", routes.primary)), uri: withSharedCa(url) };
     await forAll(drivers, async (driver) => void (await runProgram(exampleOf(driver), target)));
     assert.equal(await query(routes.primary, "SELECT count(*) FROM visits"), String(drivers.length));
   });
@@ -150,8 +154,8 @@ withMachines("applications", () => {
       const drivers = driverNames.filter((name) => route !== "direct" || !needProxy.includes(name));
       for (const driver of [...drivers, ...(route === "primary" ? goDrivers : [])]) {
         const target = await client(driver, flags);
-        const start = (name: string, change = (program: Program) => program) =>
-          writers.push(new Writer(name, startProgram(change(loopOf(driver, name)), target)));
+        const start = (name: string, change: typeof withPostgresJs3 = (...both) => both) =>
+          writers.push(new Writer(name, startProgram(...change(loopOf(driver, name), target))));
         start(`${driver}, ${route}`);
         if (driver === "postgres.js") start(`${driver} 3, ${route}`, withPostgresJs3);
       }
@@ -180,11 +184,6 @@ withMachines("applications", () => {
     assert.equal(await runProgram(jobQueue, local), "False\n0\n1\n2");
   });
 });
-
-/** Version 3 has another parser, and selects a host differently. */
-function withPostgresJs3(program: Program): Program {
-  return { ...program, code: program.code.replace('"postgres"', '"postgres-3"') };
-}
 
 async function forAll<T>(items: readonly T[], step: (item: T) => Promise<void>): Promise<void> {
   await Promise.all(items.map(step));

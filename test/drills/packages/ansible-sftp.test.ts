@@ -34,6 +34,7 @@ describe("the Ansible role, with an SFTP repository", on(debian13), () => {
       app_password: "password-of-the-app",
       pg_replica_postgres_version: debian13.major,
       pg_replica_backup_repo: "sftp://vault@10.77.0.5/srv/orders",
+      pg_replica_backup_passphrase: "backup-passphrase",
       pg_replica_backup_ssh_key: key,
       pg_replica_backup_known_hosts: await server.run("ssh-keyscan 10.77.0.5 2>/dev/null"),
     });

@@ -19,8 +19,8 @@ import type { Repository } from "./repository.js";
 /** Neither a shell nor Ansible's command module would leave this as it is. */
 const awkward = `$HOME ~ "a" 'b'; \`c\` ä`;
 const secrets = { password: "password-of-the-app", passphrase: "backup-passphrase", parameter: "key-in-the-config" };
-const url = "postgresql://app@127.0.0.1:5000/app?sslmode=require";
-const urlWithPassword = `${url}&password=${secrets.password}`;
+const url =
+  "postgresql://app@127.0.0.1:5000/app?sslmode=verify-full&sslrootcert=%2Fvar%2Flib%2Fpg_replica-proxy.public%2Fca.crt";
 
 const newest = execFileSync("scripts/test-tools/ansible.sh", ["--newest", "--where"], { encoding: "utf8" }).trim();
 
@@ -44,8 +44,9 @@ function testRole(programs: string): void {
   const list = async (host: Host) => JSON.parse(await site.on(host).run("pg_replica list --format json"));
   /** Ansible wraps its warnings. */
   const warningsOf = ({ output }: PlaybookRun) => output.slice(output.indexOf("[WARNING]")).replace(/\s+/g, " ");
+  const applicationUrl = () => site.on("app").fromOutside(`${url}&password=${secrets.password}`);
   const countRows = async () =>
-    Number(await asApplication(site.networkOf("app"), urlWithPassword, "SELECT count(*) FROM orders"));
+    Number(await asApplication(site.networkOf("app"), applicationUrl(), "SELECT count(*) FROM orders"));
   const waitForHealthy = async () => {
     const voters = "SELECT count(*) FROM pg_replica.members() WHERE raft_role <> 'learner'";
     await waitForRows(site.on("db2"), voters, String(nodes.length));
@@ -74,7 +75,7 @@ function testRole(programs: string): void {
     const insert = String.raw`INSERT INTO orders DEFAULT VALUES RETURNING 'ok' \watch 0.3`;
     const loop = `trap 'kill $!; exit' TERM; while :; do ${bindir}/psql -wXAtq "$1" <<< "$2" & wait $!; sleep 1; done`;
     const [program = "", ...args] = [...intoNamespace(site.networkOf("app")), "bash", "-c", loop, "bash"];
-    return new Writer("psql", spawn(program, [...args, urlWithPassword, insert]));
+    return new Writer("psql", spawn(program, [...args, applicationUrl(), insert]));
   }
 
   before(async () => {
@@ -130,7 +131,7 @@ function testRole(programs: string): void {
   it("one command builds the tutorial's cluster, and the application can write", async () => {
     firstRun = await succeed("-vvv", "--diff");
     assert(firstRun.output.includes(`"pg_replica_url": "${url}"`));
-    await asApplication(site.networkOf("app"), urlWithPassword, "CREATE TABLE orders (placed time DEFAULT now())");
+    await asApplication(site.networkOf("app"), applicationUrl(), "CREATE TABLE orders (placed time DEFAULT now())");
     writer = startWriter();
     await writer.waitForWrites();
     await waitForHealthy();
@@ -197,7 +198,7 @@ function testRole(programs: string): void {
   it("two variables add a virtual IP address and postgres_exporter, which follow a failover without an alert", async () => {
     const additions = ["-e", "pg_replica_virtual_ip=10.77.0.100", "-e", "pg_replica_postgres_exporter=true"];
     const holders = () => holdersOf(site, nodes, "10.77.0.100");
-    const direct = urlWithPassword.replace("127.0.0.1:5000", "10.77.0.100");
+    const direct = applicationUrl().replace("127.0.0.1:5000", "10.77.0.100").replace("verify-full", "verify-ca");
     const write = () => asApplication(site.networkOf("app"), direct, "INSERT INTO orders DEFAULT VALUES");
     await expectFailure(/is the address of a node/, "--limit=db1", "-e", "pg_replica_virtual_ip=10.77.0.3");
     await imitateUpgrade(site.on("db2"));

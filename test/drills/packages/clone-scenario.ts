@@ -39,7 +39,11 @@ export function testFromClone(release: Release): void {
     assert.match(files, /^\S+-pg-replica_\S+\.deb\n\S+pg-replica-proxy_\S+\.deb$/);
     const url = /"pg_replica_url": "(.*)"/.exec(await runPlaybook())?.[1] ?? assert.fail("the playbook shows no URL");
     const password = encodeURIComponent(await control.run("cat /root/src/app_password"));
-    await asApplication(site.networkOf("app"), `${url}&password=${password}`, "CREATE TABLE orders AS SELECT 1");
+    await asApplication(
+      site.networkOf("app"),
+      site.on("app").fromOutside(`${url}&password=${password}`),
+      "CREATE TABLE orders AS SELECT 1",
+    );
     t.diagnostic(`from a clone to the first write: ${seconds()} s, of which the packages took ${built} s`);
     assert.equal(await site.on("db1").run("ls /etc/apt/sources.list.d"), "");
   });

@@ -150,6 +150,11 @@ export class Machine {
     await execute(["rm", "-rf", "--one-file-system", this.#disk]);
   }
 
+  /** Rewrites a URL of the running machine for a client that runs outside it, and so has another path to its CA file. */
+  fromOutside(url: string): string {
+    return url.replace("sslrootcert=", (name) => `${name}/proc/${this.#initPid()}/root`);
+  }
+
   #container(hostname: string): string[] {
     const script = "test/drills/packages/container.sh";
     return [script, this.#disk, this.#image.join(":"), `--machine=${hostname}`, ...this.#binds];

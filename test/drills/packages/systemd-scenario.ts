@@ -56,7 +56,8 @@ export function testUnderSystemd({ release, adopt, witness, publish }: Scenario)
     return waitFor(`row ${id} to be written`, isWritten, timeoutMs, pollMs);
   };
   const waitForApplication = (port = 5000) => {
-    const query = () => asApplication(networkOfApp, url.replace(":5000", `:${port}`), "SELECT txid_current()");
+    const query = () =>
+      asApplication(networkOfApp, app.fromOutside(url).replace(":5000", `:${port}`), "SELECT txid_current()");
     return waitFor(`the application to write on port ${port}`, () => query().then(() => true), timeoutMs, pollMs);
   };
   const waitForRow = (machine: Machine, id: number) =>
@@ -94,7 +95,7 @@ export function testUnderSystemd({ release, adopt, witness, publish }: Scenario)
         new Host("c", c, networkOfC, "10.77.0.3"),
       ],
       app: new Host("app", app, networkOfApp, "10.77.0.4"),
-      application: new Application(networkOfApp),
+      application: new Application({ network: networkOfApp, machine: app }),
       hasBackups: false,
     };
   });
@@ -141,12 +142,14 @@ export function testUnderSystemd({ release, adopt, witness, publish }: Scenario)
     await a.run("pg_replica config allow 10.77.0.4 --ssl --user app --yes");
     const token = await a.run("pg_replica proxy token --user app --dbname shop");
     url = /postgresql:\S+/.exec(await app.run(`echo ${token} | pg_replica proxy setup --token-file -`))?.[0] ?? "";
-    assert.equal(url, "postgresql://app@127.0.0.1:5000/shop?sslmode=require");
-    assert.equal(await asApplication(networkOfApp, url, "SELECT inet_client_addr()"), "10.77.0.4");
+    assert.equal(
+      url,
+      "postgresql://app@127.0.0.1:5000/shop?sslmode=verify-full&sslrootcert=%2Fvar%2Flib%2Fpg_replica-proxy.public%2Fca.crt",
+    );
+    assert.equal(await asApplication(networkOfApp, app.fromOutside(url), "SELECT inet_client_addr()"), "10.77.0.4");
     await waitForApplication(6432);
-    const verified = url.replace("require", "verify-full&sslrootcert=/var/lib/pg_replica-proxy.public/ca.crt");
     const repeated = (await app.run("pg_replica proxy setup")).match(/postgresql:\S+/g) ?? [];
-    assert.deepEqual(repeated.map(decodeURIComponent), [url, verified]);
+    assert.deepEqual(repeated, [url]);
     // The controller makes its trial logins with pg_replica_libpq.
     assert.doesNotMatch(await a.run("pg_replica doctor"), /app:6432/);
   });

@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { type DriverName, driverNames } from "../../../src/cli/routing/uri-options.js";
-import { exampleOf, goDrivers, runProgram } from "../../clients/examples.js";
+import { publicCaFile } from "../../../src/features/proxy/cli/directory/trust-files.js";
+import { exampleOf, goDrivers, runProgram, withPostgresJs3 } from "../../clients/examples.js";
 import { scramIterations } from "../../clients/jdbc.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
@@ -38,25 +39,33 @@ async function expectWrites(cluster: DemoCluster, dbname: string, drivers: reado
 
 scenario("every driver that takes several hosts writes without a proxy, and verifies the server", async (cluster) => {
   const drivers = driverNames.filter((driver) => driver !== "node-postgres");
-  await expectWrites(cluster, "shop", drivers, "--sslrootcert", `${cluster.directory}/ca.crt`);
+  assert.match(await expectWrites(cluster, "shop", drivers), /&sslmode=verify-full&sslrootcert=/);
 });
 
-scenario("every driver writes on the primary address, and verifies the server at 127.0.0.1", async (cluster) => {
-  const proxies = await TestPooler.startProxies(cluster);
+scenario("every driver verifies a proxy's primary and pooled addresses with the proxy's file", async (cluster) => {
+  const proxies = await TestPooler.start(cluster, "--pool-mode=session");
   try {
-    const uri = await expectWrites(cluster, "café & bar+1", driverNames, "--address", "primary");
-    assert.match(uri, /^postgresql:\/\/[^,?]+\?sslmode=require$/);
-    const flags = ["--address=primary", "--sslmode=verify-full", `--sslrootcert=${cluster.directory}/ca.crt`];
-    const verifying = await expectWrites(cluster, "verified", driverNames, ...flags);
-    assert.match(verifying, /@127\.0\.0\.1:\d+\/verified\?sslmode=verify-full/);
-    for (const driver of goDrivers)
-      for (const one of [uri, verifying]) await runProgram(exampleOf(driver), { uri: one, password: cluster.password });
-    const count = await psql(
-      cluster,
-      `${uri}&password=${encodeURIComponent(cluster.password)}`,
-      "SELECT count(*) FROM visits",
-    );
-    assert.equal(count.out, String(driverNames.length + goDrivers.length));
+    const file = `--sslrootcert=${publicCaFile(proxies.directory)}`;
+    const routes = [
+      ["café & bar+1", "--address=primary", "--sslmode=verify-full"],
+      // As from a container, whose address for the proxy is in no certificate.
+      ["gateway", "--address=primary", "--sslmode=verify-ca"],
+      ["pooled", "--address=pooled"],
+    ];
+    for (const [dbname = "", ...flags] of routes) {
+      const uri = await expectWrites(cluster, dbname, driverNames, file, ...flags);
+      assert.match(uri, /@127\.0\.0\.1:\d+\/[^?]+\?sslmode=verify-/);
+      const client = { uri, password: cluster.password };
+      for (const driver of goDrivers) await runProgram(exampleOf(driver), client);
+      const count = await psql(
+        cluster,
+        `${uri}&password=${encodeURIComponent(cluster.password)}`,
+        "SELECT count(*) FROM visits",
+      );
+      assert.equal(count.out, String(driverNames.length + goDrivers.length));
+      // Version 3 cannot read a name that needs escapes.
+      if (uri.includes(dbname)) await runProgram(...withPostgresJs3(exampleOf("postgres.js"), client));
+    }
   } finally {
     await proxies.stop();
   }

@@ -42,18 +42,16 @@ withMachines("the proxies on an application's host", () => {
 
   test("a container on a network that appears later connects with the printed URL, and other hosts do not", async () => {
     const summary = await web.run("pg_replica proxy setup --containers 10.88.0.0/16");
-    const [url = "", verifiedUrl = ""] = summary.match(/postgresql:\S+/g) ?? [];
-    assert.match(verifiedUrl, /@10.88.0.1:5000\/postgres\?sslmode=verify-ca&/);
-    assert.equal(url, "postgresql://app@10.88.0.1:5000/postgres?sslmode=require");
+    const url = /postgresql:\S+/.exec(summary)?.[0] ?? assert.fail(summary);
+    assert.match(url, /@10.88.0.1:5000\/postgres\?sslmode=verify-ca&/);
     await web.run(`ip netns add container; ip link add containers up type veth peer name eth0 netns container
       ip address add 10.88.0.1/16 dev containers
       ip -n container address add 10.88.0.2/16 dev eth0; ip -n container link set eth0 up`);
-    assert.equal(await web.run(`ip netns exec container ${askServer(verifiedUrl)}`), production.address);
     for (const port of [5000, 5001, 6432]) {
       const atPort: string = url.replace("5000", String(port));
       assert.equal(await web.run(`ip netns exec container ${askServer(atPort)}`), production.address);
       assert.equal(await web.run(askServer(urlAt(port))), production.address);
-      const error = await staging.run(askServer(atPort.replace("10.88.0.1", web.address)), refused);
+      const error = await staging.run(askServer(urlAt(port).replace("127.0.0.1", web.address)), refused);
       assert.match(error, /closed the connection|Connection reset|login rejected/);
     }
     await production.waitForCommand("pg_replica list", /127\.0\.0\.1 on web/);

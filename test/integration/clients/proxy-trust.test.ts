@@ -51,11 +51,11 @@ withMachines("a proxy's trust in its cluster", () => {
   const psql = (target: string, sql = "SELECT 'answered'") =>
     `runuser -u nobody -- env PGPASSWORD=secret PGCONNECT_TIMEOUT=10 psql -XAt '${target}' -c "${sql}"`;
   const expectBothAddresses = async (machine: Machine) => {
-    for (const target of [url, pooledUrl]) await machine.waitForCommand(psql(target), /^answered$/);
+    for (const target of [url, url.replace(":5000", ":6432")]) await machine.waitForCommand(psql(target), /^answered$/);
   };
   const expectCurrentCa = async (machine: Machine) => {
-    const digest = (await node.run("md5sum < /var/lib/pg_replica/ca.crt")).slice(0, 32);
-    await machine.waitForCommand(`md5sum < ${directory}.public/ca.crt`, new RegExp(digest));
+    const ca = await node.run("cat /var/lib/pg_replica/ca.crt");
+    await machine.waitForCommand(`echo '${ca}' | cat - ${directory}/pooler.crt | cmp - ${directory}.public/ca.crt`);
   };
 
   after(() => {
@@ -74,10 +74,13 @@ withMachines("a proxy's trust in its cluster", () => {
     for (const machine of [web, plainWeb]) await machine.run("apt-get install pg-replica-proxy");
     firstToken = await newToken();
     const summary = await web.run(`umask 077; echo ${firstToken} | pg_replica proxy setup --token-file -`);
-    url = /postgresql:\S+$/.exec(summary)?.[0] ?? assert.fail(summary);
+    url = /postgresql:\S+/.exec(summary)?.[0] ?? assert.fail(summary);
     assert.match(url, /sslmode=verify-full/);
     await expectBothAddresses(web);
-    assert.equal(JSON.parse(await web.run("pg_replica proxy setup --format json 2> /dev/null")).verified_url, url);
+    const asJson = async (option = "") =>
+      JSON.parse(await web.run(`pg_replica proxy setup --format json ${option} 2> /dev/null`));
+    assert.deepEqual(await asJson(), { changed: false, url, verified_url: url });
+    assert.equal((await asJson("--dry-run")).url, url);
     assert.doesNotMatch(await node.run("pg_replica doctor || true"), /plain HTTP|pooler/);
   });
 

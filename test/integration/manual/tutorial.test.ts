@@ -96,13 +96,14 @@ withMachines("the tutorial", () => {
     for (const name of [...names, "app"]) machines.set(name, await Machine.boot(network, name, shared));
     for (const name of names) await on(name).run(`mount --bind ${shared} /mnt; install -d -o postgres /mnt/backups`);
     const transcript = (await follow("Create the cluster")) + (await follow("Admit the application"));
-    uri = uriIn(await on("db1").run("pg_replica uri --user app --dbname app"));
+    await on("db1").run(`cp /var/lib/pg_replica/ca.crt ${shared}`);
+    uri = uriIn(await on("db1").run(`pg_replica uri --user app --dbname app --sslrootcert ${shared}/ca.crt`));
     assert.match(
       transcript,
       /Failover would work now.*in the background.*postgresql:\/\/.*config allow.*proxy token.*proxy setup/s,
     );
     assert.doesNotMatch(transcript, /ERROR|warning:/);
-    assert.match(uri, /&sslmode=require$/);
+    assert.match(transcript, /postgresql:\S+&sslmode=verify-full&sslrootcert=%2Fvar%2Flib%2Fpg_replica%2Fca.crt\s/);
     const [, planned] = /shared_buffers = (\d+MB)/.exec(transcript) ?? assert.fail(transcript);
     const isPlanned = `SELECT pg_size_bytes(current_setting('shared_buffers')) = pg_size_bytes('${planned}')`;
     for (const name of names) assert.equal(await on(name).sql(isPlanned), "t");
@@ -139,7 +140,10 @@ withMachines("the tutorial", () => {
     assert.notEqual(uri, "", "the cluster was not built");
     const app = on("app");
     assert.doesNotMatch(await follow("Start the application's proxy"), /warning:|machine is lost/);
-    assert.equal(url, "postgresql://app@127.0.0.1:5000/app?sslmode=require");
+    assert.equal(
+      url,
+      "postgresql://app@127.0.0.1:5000/app?sslmode=verify-full&sslrootcert=%2Fvar%2Flib%2Fpg_replica-proxy.public%2Fca.crt",
+    );
     const psql = (port: number, query: string) =>
       `PGPASSWORD="${password}" psql -XAt '${url.replace(":5000", `:${port}`)}' -c "${query}"`;
     assert.equal(await app.run(psql(5000, "SELECT inet_client_addr()")), app.address);

@@ -46,12 +46,27 @@ describe("the container image", withEngine, () => {
     it("the sidecar listens only on the application's 127.0.0.1, and keeps that network when it restarts", async () => {
       const network = "readlink /proc/self/ns/net";
       const before = await compose.sidecar.exec(network);
+      const readCa = () => compose.queryAsApplication("\\! cat /var/lib/pg_replica-proxy.public/ca.crt");
+      const ca = await readCa();
       await compose.run("restart", "--no-deps", "app-proxy");
+      assert.equal(await readCa(), ca);
       assert.equal(await compose.queryAsApplication(`\\! ${network}`), before);
       assert.equal(await compose.sidecar.exec(network), before);
       assert.equal(await compose.queryAsApplication("SELECT count(*) FROM marks"), "1");
+      const pooled = `\\! psql -wXAt "$(echo "$DATABASE_URL" | sed s/:5000/:6432/)" -c 'SELECT 1'`;
+      assert.equal(await compose.queryAsApplication(pooled), "1");
       for (const port of [5000, 5001, 6432])
         await assert.rejects(compose.pooler.exec(`bash -c '</dev/tcp/app-network/${port}'`), /refused/);
+    });
+
+    it("a node admits a remote client only with TLS", async () => {
+      const survivor = await compose.query("SHOW pg_replica.node_id");
+      const login = (mode: string) =>
+        compose.pooler.exec(
+          `PGPASSWORD=password psql -wXAt 'host=${survivor} user=postgres sslmode=${mode}' -c 'SELECT 1'`,
+        );
+      assert.equal(await login("require"), "1");
+      await assert.rejects(login("disable"), /no pg_hba.conf entry .* no encryption/);
     });
 
     it("the pooler keeps no credentials of a member, and needs no new key after a restart", async () => {

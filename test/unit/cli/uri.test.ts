@@ -1,8 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { proxyCaFile } from "../../../src/cli/routing/tls.js";
 import { clientUri } from "../../../src/cli/routing/uri.js";
 import { addressNames, driverNames, type UriOptions } from "../../../src/cli/routing/uri-options.js";
 import type { ProxyView } from "../../../src/control/view/node-view.js";
+import { proxyDirectory } from "../../../src/features/proxy/cli/directory/default.js";
+import { publicCaFile } from "../../../src/features/proxy/cli/directory/trust-files.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
 
 const members = ["a", "b"].map((host, at) => fakeMember(at + 1, host, { host, port: at + 1, dsn: "sslmode=require" }));
@@ -125,6 +128,30 @@ test("a CA certificate verifies the host name, except through HAProxy", () => {
   assert.match(print({ address: "pooled", sslrootcert: "c" }).uri, /sslmode=verify-full/);
   const { uri } = print({ address: "read", driver: "node-postgres", sslrootcert: "c" });
   assert.match(uri, /\?uselibpqcompat=true&sslmode=verify-ca&sslrootcert=c$/);
+});
+
+test("if the nodes verify one another, a URI verifies the server on every route, and says which file the client needs", () => {
+  const tlsOf = (options: Partial<UriOptions>, dsn = "sslmode=verify-full sslrootcert=/n.crt") => {
+    const view = primaryView({ members: members.map((member) => ({ ...member, dsn })), proxies: [proxy("p"), local] });
+    const notes: string[] = [];
+    const uri = clientUri(view, { dbname: "d", coversLoopback: true, ...options }, (text) => notes.push(text));
+    const parameters = new URLSearchParams(uri.split("?")[1]);
+    const note = /^(copy|put|this URL does not verify)/m.exec(notes.join("\n"))?.[0];
+    return [parameters.get("sslmode"), parameters.get("sslrootcert"), note];
+  };
+  assert.equal(proxyCaFile, publicCaFile(proxyDirectory));
+  assert.deepEqual(tlsOf({}), ["verify-full", "/n.crt", "copy"]);
+  assert.deepEqual(tlsOf({}, "sslmode=verify-ca"), ["verify-ca", null, "copy"]);
+  assert.deepEqual(tlsOf({ address: "pooled" }), ["verify-full", proxyCaFile, "put"]);
+  for (const driver of driverNames) {
+    assert.deepEqual(tlsOf({ address: "primary", driver }), ["verify-ca", "/n.crt", "copy"]);
+    for (const address of addressNames)
+      assert.deepEqual(tlsOf({ address, driver, proxy: ["127.0.0.1"] }), ["verify-full", proxyCaFile, undefined]);
+  }
+  const foreignCa = { address: "read", proxy: ["127.0.0.1"], coversLoopback: false } as const;
+  assert.deepEqual(tlsOf(foreignCa), ["verify-ca", proxyCaFile, undefined]);
+  assert.deepEqual(tlsOf({ sslmode: "require" }), ["require", null, undefined]);
+  assert.deepEqual(tlsOf({}, "sslmode=require"), ["require", null, "this URL does not verify"]);
 });
 
 test("what a driver cannot express is an error or a warning", () => {

@@ -87,6 +87,26 @@ test("the role needs the versions of pgBackRest that backups need, and those tha
     assert(depends.includes(`${name} (>= ${oldest})`), name);
 });
 
+test("the role builds no cluster for a remote repository until encryption is chosen or declined", () => {
+  const check = read("tasks/main.yml").find(({ name }: { name: string }) => name.includes("backups are encrypted"));
+  const remote = { ...read("defaults/main.yml"), pg_replica_backup_repo: "s3://b/p", pg_replica_founder: "db1" };
+  const cases = [
+    [{}, true],
+    [{ pg_replica_backup_passphrase: "secret" }, false],
+    [{ pg_replica_backup_secrets: "repo1-cipher-pass=secret" }, false],
+    [{ pg_replica_backup_options: ["--no-encryption"] }, false],
+    [{ pg_replica_backup_repo: "/mnt/backups" }, false],
+    // The cluster exists, and may use the repository already.
+    [{ pg_replica_founder: "" }, false],
+  ] as const;
+  runTasks(
+    cases.flatMap(([vars, isRefused]) => [
+      { ...check, vars: { ...remote, ...vars }, register: "result", ignore_errors: true },
+      { assert: { that: `(result is failed) == ${isRefused}` } },
+    ]),
+  );
+});
+
 test("the example's first play ends the run if one application's host has an old HAProxy, but not if a host is down", () => {
   const directory = mkdtempSync(join(home, "check-"));
   cpSync("packaging/ansible/roles", join(directory, "roles"), { recursive: true });

@@ -17,6 +17,7 @@ test("proxy setup ends with a URL at which it listens, and warns if other hosts 
   ] as const) {
     const text = describe({ bind, primaryPort: 5100 });
     assert(text.endsWith(` postgresql://a%40b@${host}:5100/my%20db?sslmode=require`), text);
+    assert.match(text, /does not verify the server/);
     assert.equal(/machine is lost/.test(text), isRemote, text);
   }
 });
@@ -29,11 +30,13 @@ test("with a token from 0.6.0, which says nothing about TLS, proxy setup names t
   assert.match(describe({ bind: "127.0.0.1", login: undefined }), /uri --address primary --proxy 127.0.0.1:5000"/);
 });
 
-test("with the cluster's CA on the host, a second URL verifies as much as the nodes' certificates allow", () => {
+test("with the cluster's CA on the host, the only URL verifies as much as the nodes' certificates allow", () => {
   const parameters = (changes: Partial<ProxySettings>, coversLoopback: boolean) => {
     const settings = { ...defaultProxySettings, hasToken: true, login, bind: "127.0.0.1", ...changes };
     const text = describeConnecting(settings, { caFile: "/p/ca.crt", coversLoopback });
-    assert(text.includes("?sslmode=require\n"), text);
+    assert.equal(text.match(/postgresql:/g)?.length, 1, text);
+    assert.doesNotMatch(text, /does not verify/);
+    assert.equal(text.includes("uselibpqcompat"), text.includes("verify-ca"));
     return /\?(\S+)$/.exec(text)?.[1];
   };
   assert.equal(parameters({}, true), "sslmode=verify-full&sslrootcert=%2Fp%2Fca.crt");

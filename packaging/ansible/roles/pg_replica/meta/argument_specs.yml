@@ -59,7 +59,7 @@ argument_specs:
         elements: str
         default: []
       pg_replica_backup_passphrase:
-        description: The passphrase that encrypts the repository.
+        description: The passphrase that encrypts the repository. A new one in S3, Azure or SFTP needs it, or the option --no-encryption.
         type: str
         default: ""
       pg_replica_backup_secrets:

@@ -66,6 +66,18 @@
 - name: Find the cluster
   ansible.builtin.import_tasks: survey.yml
 
+# backup setup would refuse it only after the cluster has been built. An existing cluster may already use the repository.
+- name: Check that the backups are encrypted, or that this is declined
+  ansible.builtin.assert:
+    that: >-
+      pg_replica_backup_passphrase | length > 0 or 'repo1-cipher-' in pg_replica_backup_secrets
+      or pg_replica_backup_options | select('search', '^--no-encryption$|^--passphrase-file|^--options-file|repo1-cipher-') | list | length > 0
+    fail_msg: >-
+      The backups in {{ pg_replica_backup_repo }} would have the data and the configuration's secrets unencrypted.
+      Set pg_replica_backup_passphrase, or decline with --no-encryption in pg_replica_backup_options.
+    quiet: true
+  when: pg_replica_backup_repo is match('(s3|azure|sftp):') and pg_replica_founder | length > 0
+
 - name: Look for members that the inventory lacks
   pg_replica_info:
     expected_members: "{{ pg_replica_known_names }}"

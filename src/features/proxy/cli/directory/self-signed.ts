@@ -1,13 +1,21 @@
 /** Creates the certificates that a proxy signs itself. */
 import { execFileSync } from "node:child_process";
+import type { X509Certificate } from "node:crypto";
 import { hostname, networkInterfaces } from "node:os";
 import { CliError, describeError } from "../../../../cli/errors.js";
 import { alternativeNames, loopbackHosts } from "../../../../transport/pki.js";
 
 export type KeyPair = { readonly cert: string; readonly key: string };
 
+const poolerCommonName = "pgbouncer";
+
+/** False for a certificate that the operator has supplied. */
+export function isPoolerSelfSigned({ subject, issuer }: X509Certificate): boolean {
+  return subject === issuer && subject === `CN=${poolerCommonName}`;
+}
+
 /** Names every host that `uri` may print for this machine. */
-export function selfSignedKeyPair(address = hostname(), commonName = "pgbouncer"): KeyPair {
+export function selfSignedKeyPair(address = hostname(), commonName = poolerCommonName): KeyPair {
   const own = Object.values(networkInterfaces()).flatMap((all = []) =>
     all.flatMap((one) => (one.scopeid ? [] : one.address)),
   );

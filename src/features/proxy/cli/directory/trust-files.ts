@@ -3,9 +3,10 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
-import { isOwnAuthority, parseCertificates } from "../../../../transport/pki.js";
+import { coversLoopback, parseCertificates } from "../../../../transport/pki.js";
 import type { ClusterTrust } from "../../state/trust.js";
 import { iniSetting, poolerPaths, serverTlsLines } from "./files.js";
+import { isPoolerSelfSigned } from "./self-signed.js";
 
 /** Applications cannot enter the proxy's own directory, so `proxy setup` creates this one beside it. */
 export function publicDirectory(directory: string): string {
@@ -31,10 +32,16 @@ export function writePoolerTrust(directory: string, trust: ClusterTrust | undefi
   return update(version, before.replace(serverTlsLines, "") + settings, 0o600) || hasNewCa;
 }
 
-/** @param temporary see `RefusalCertificate`. It comes last, because some drivers read only the first certificate. */
+/**
+ * Writes the certificates that this host's applications trust, so that one URL verifies all three ports. The cluster's CA comes
+ * first, because some drivers read only one. Trusting PgBouncer's key permits nothing new: whoever has it can rewrite this file.
+ * @param temporary see `RefusalCertificate`
+ */
 export function writePublicCa(directory: string, trust: ClusterTrust | undefined, temporary?: string): void {
   if (trust === undefined || !existsSync(publicDirectory(directory))) return;
-  update(publicCaFile(directory), temporary === undefined ? trust.ca : `${trust.ca.trimEnd()}\n${temporary}`, 0o644);
+  const pooler = parseCertificates(readFileIfThere(poolerPaths(directory).cert) ?? "").filter(isPoolerSelfSigned);
+  const texts = [trust.ca, ...pooler.map(String), ...(temporary === undefined ? [] : [temporary])];
+  update(publicCaFile(directory), texts.map((text) => `${text.trimEnd()}\n`).join(""), 0o644);
 }
 
 /** How an application on this host verifies the servers. */
@@ -45,9 +52,13 @@ export interface Verification {
 }
 
 export function verificationOf(directory: string, trust: ClusterTrust | undefined): Verification | null {
-  const caFile = publicCaFile(directory);
-  if (trust?.coversServers !== true || !existsSync(caFile)) return null;
-  return { caFile, coversLoopback: parseCertificates(trust.ca).every(isOwnAuthority) };
+  return existsSync(publicCaFile(directory)) ? plannedVerification(directory, trust) : null;
+}
+
+/** What `verificationOf` returns once the directory has been written. */
+export function plannedVerification(directory: string, trust: ClusterTrust | undefined): Verification | null {
+  if (trust?.coversServers !== true) return null;
+  return { caFile: publicCaFile(directory), coversLoopback: coversLoopback(trust.ca) };
 }
 
 /** Returns true if the file changed. */

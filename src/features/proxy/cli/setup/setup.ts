@@ -23,7 +23,7 @@ import {
   type ProxySettings,
   readProxySettings,
 } from "../directory/settings.js";
-import { publicDirectory } from "../directory/trust-files.js";
+import { plannedVerification, publicDirectory } from "../directory/trust-files.js";
 import { tryConnect } from "../nodes/lost-servers.js";
 import { movedAgents, noAnswerHint } from "../nodes/route-client.js";
 import { pgbouncerVersion } from "../processes/pgbouncer.js";
@@ -31,7 +31,7 @@ import { findProgram, runProxyServices, serviceManager } from "../processes/serv
 import { type CertificateFiles, writeProxyDirectory } from "./directory.js";
 import { readCertificate } from "./generate.js";
 import { checkHost } from "./host.js";
-import { applicationUrl, describeAddresses, describeConnecting, verifiedUrl } from "./summary.js";
+import { applicationUrl, describeAddresses, describeConnecting } from "./summary.js";
 import { isSameCluster, nodesOf, type ProxyToken, readToken, refuseRoles } from "./token.js";
 
 export interface ProxySetupFlags extends TargetOptions, CertificateFiles, ProxyOptions {
@@ -96,14 +96,14 @@ export async function runProxySetup(
   };
   await refuseLostAddresses(settings, flags);
   const mustStopPackagedPooler = await checkHost(directory, settings, flags.start);
-  const url = applicationUrl(settings);
   // The file lacks the settings that are undefined.
   const hasNewOptions =
     !isDeepStrictEqual(before, JSON.parse(JSON.stringify(settings))) || hasNewInputs(directory, flags, token);
   if (flags.dryRun === true) {
     const changed = await previewProxySetup(directory, terminal, { hasNewOptions, start: flags.start });
     if (!changed) terminal.print("The proxies are up to date.");
-    return { changed, url };
+    const trust = token?.trust ?? readControllerSettings(directory)?.trust;
+    return { changed, url: applicationUrl(settings, plannedVerification(directory, trust)) };
   }
 
   if (isRoot) createServerDirectory(directory, 0o700, serverAccount());
@@ -131,10 +131,11 @@ export async function runProxySetup(
   );
   terminal.print(describeAddresses(settings, written.keyId, pgbouncerVersion(findProgram("pgbouncer"))));
   if (!flags.isPartOfSetup) terminal.print(describeConnecting(settings, written.verification));
+  const url = applicationUrl(settings, written.verification);
   return {
     changed: wasDown || hasChanges(written.pending) || hasNewOptions,
     url,
-    verified_url: verifiedUrl(settings, written.verification),
+    verified_url: written.verification && url,
   };
 }
 
@@ -146,7 +147,7 @@ function createPublicDirectory(directory: string, isRoot: boolean): void {
   try {
     mkdirSync(publicDirectory(directory), { recursive: true, mode: 0o755 });
   } catch {
-    // An ordinary user may own nothing but the proxies' directory. The summary then has no URL that needs this one.
+    // An ordinary user may own nothing but the proxies' directory. The summary then says that its URL verifies nothing.
   }
 }
 

@@ -3,6 +3,7 @@ import { dirname } from "node:path";
 import { plainUrl } from "../../../../cli/routing/drivers.js";
 import { pooledLimits } from "../../../../cli/routing/pooled-limits.js";
 import { remoteProxyNotice } from "../../../../cli/routing/remote-proxies.js";
+import { unverifiedWarning } from "../../../../cli/routing/tls.js";
 import { bracketed } from "../../../../control/diagnosis/view.js";
 import { isLoopback } from "../../../../transport/addresses.js";
 import { loopbackHosts } from "../../../../transport/pki.js";
@@ -39,31 +40,27 @@ function describeUrl(settings: ProxySettings, verification: Verification | null)
     const proxy = hasToken || isLocalProxy(settings) ? ` --proxy ${bracketed(host)}:${port}` : "";
     return [`For a connection string, run "pg_replica uri --address primary${proxy}" on a node.`];
   }
-  const sslmode = login.sslmode === undefined ? "" : " For node-postgres and Prisma 7, change sslmode to no-verify.";
-  const clients = settings.containers === undefined ? "applications" : "containers";
-  const lines = [`Give this URL to the ${clients} on this machine.${sslmode}`, `  ${applicationUrl(settings)}`];
-  if (verification === null) return lines;
-  const mount = settings.containers === undefined ? "" : ` Mount ${dirname(verification.caFile)} into the containers.`;
-  return [
-    ...lines,
-    `If their driver takes a CA file in a URL, prefer this one, which verifies the server. It is not for the pooled port.${mount}`,
-    `  ${verifiedUrl(settings, verification)}`,
-  ];
+  const { containers } = settings;
+  const url = `  ${applicationUrl(settings, verification)}`;
+  const lines = [`Give this URL to the ${containers === undefined ? "applications" : "containers"} on this machine.`];
+  if (verification === null) return [`Note that ${unverifiedWarning}.`, ...lines, url];
+  if (containers !== undefined) lines.push(`Mount ${dirname(verification.caFile)} into them, at the same path.`);
+  if (verifyingMode(host, verification) === "verify-ca")
+    lines.push("For node-postgres and Prisma 7, append &uselibpqcompat=true.");
+  return [...lines, url];
 }
 
-/** Like `applicationUrl`, but also null if this host has no CA for the servers. */
-export function verifiedUrl(settings: ProxySettings, verification: Verification | null): string | null {
+/** Null unless a token has named the database. It verifies the server if this host has a CA for that. */
+export function applicationUrl(settings: ProxySettings, verification: Verification | null): string | null {
   const { login, primaryPort: port } = settings;
-  if (login === undefined || verification === null) return null;
+  if (login === undefined) return null;
   const host = ownHost(settings);
-  const sslmode = verification.coversLoopback && loopbackHosts.includes(host) ? "verify-full" : "verify-ca";
-  return plainUrl({ host, port }, { ...login, sslmode, sslrootcert: verification.caFile });
+  const tls = verification && { sslmode: verifyingMode(host, verification), sslrootcert: verification.caFile };
+  return plainUrl({ host, port }, { ...login, ...tls });
 }
 
-/** Null unless a token has named the database. */
-export function applicationUrl(settings: ProxySettings): string | null {
-  const { login, primaryPort: port } = settings;
-  return login === undefined ? null : plainUrl({ host: ownHost(settings), port }, login);
+function verifyingMode(host: string, { coversLoopback }: Verification): string {
+  return coversLoopback && loopbackHosts.includes(host) ? "verify-full" : "verify-ca";
 }
 
 /** Docker and Podman give the host the first address of each network. */

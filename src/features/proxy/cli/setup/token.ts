@@ -5,7 +5,7 @@ import * as v from "valibot";
 import { type AgentClient, readView } from "../../../../cli/client/agent-client.js";
 import { CliError, describeError } from "../../../../cli/errors.js";
 import type { Terminal } from "../../../../cli/output/terminal.js";
-import { nodesUseTls } from "../../../../cli/routing/uri.js";
+import { nodesUseTls } from "../../../../cli/routing/tls.js";
 import { readBytes, readStream } from "../../../../storage/limited-read.js";
 import { parseJson, trustSchema } from "../directory/files.js";
 import { loginSchema, type ProxyOptions } from "../directory/settings.js";
