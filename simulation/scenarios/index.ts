@@ -66,6 +66,7 @@ import { recloneFacts } from "./reclone-facts.js";
 import { interruptedReinit, reinitDuringClaim } from "./reinit.js";
 import { novoteTakenBack, removalIsUncommitted, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { repairs } from "./repairs.js";
+import { restarts } from "./restarts.js";
 import { joinDuringRotation, machineLostDuringRotation, passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
 import { sickNodes } from "./sick-nodes.js";
@@ -230,4 +231,5 @@ export const scenarios: readonly Scenario[] = [
   ...hiccups,
   ...silences,
   ...sickVolumes,
+  ...restarts,
 ];

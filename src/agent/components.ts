@@ -407,7 +407,15 @@ export class Components {
     });
 
     // 5. Restarts and other operations
-    this.inPlace = new RestartInPlace({ ...context, store, driver, lease, record, serverStatus });
+    this.inPlace = new RestartInPlace({
+      ...context,
+      store,
+      postmaster: env.postmaster,
+      driver,
+      lease,
+      record,
+      serverStatus,
+    });
     const { inPlace } = this;
     this.restartSchedule = new RestartSchedule(
       { ...context, store, clock: optional.restartSchedule.part.clock },

@@ -168,6 +168,10 @@ export interface Postmaster {
   waitForShutdownCheckpoint(timeoutMs: number): Promise<Lsn>;
   /** Without it, a shutdown never appears to advance. @throws after a torn read of pg_control */
   shutdownProgress?(): ShutdownProgress;
+  /** The size of the unlogged tables' files, which exist only on a primary. */
+  unloggedBytes(): Promise<number>;
+  /** Also works on a standby. */
+  hasUnloggedTables(): Promise<boolean>;
   /** Returns how many of the processes still existed. */
   endBackends(pids: readonly number[]): number;
   /** Resolves with null after a torn read, and rejects if pg_control is unreadable. */

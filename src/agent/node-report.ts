@@ -109,6 +109,8 @@ export class NodeReport {
     const gossip = Object.assign(
       buildGossip(this.#viewSources()),
       { failoverDelayMs: this.#failoverDelayMs() },
+      node.inPlace.awaitsPrimary() && { awaitsPrimary: true },
+      node.optional.retention.read(({ lacksWal }) => lacksWal) !== false && { lacksRetainedWal: true },
       node.walBound.gossip(),
       node.lastCommit.gossip(),
       node.reconciler.walTaker.gossip(),

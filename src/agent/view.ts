@@ -231,6 +231,7 @@ export function buildView(sources: ViewSources): NodeView {
     ...operationsView(state, sources.wallMs),
     ...sources.features?.view(state, gossip, sources.wallMs),
     ...retentionView(state),
+    ...(state.protocol !== undefined && { protocol: state.protocol }),
     quorum:
       raft.leader !== 0 && sources.leaderSeenAgoMs <= (state.leaseMs > 0 ? state.leaseMs : config.failoverTimeoutMs),
     ...(state.leaseMs > 0 && (sources.uncommittedForMs ?? 0) > state.leaseMs && { commitStalled: true }),

@@ -90,7 +90,7 @@ export class Actions {
     );
     setText(
       byId("confirm-text"),
-      `${leader} will shut down cleanly, and the new primary will accept writes once it has all the WAL. No data is lost; writes pause briefly.`,
+      `${leader} will shut down cleanly, and the new primary will accept writes once it has all the WAL. No commit is lost, but all unlogged tables are emptied. Writes pause briefly.`,
     );
     this.#dialog.returnValue = "";
     this.#dialog.onclose = () => {

@@ -139,5 +139,4 @@ export interface RestartProbes {
   pending(): Promise<PendingRestart>;
   /** Changes with every reload that PostgreSQL applies. */
   loadTime(): Promise<string>;
-  unloggedBytes(): Promise<number>;
 }

@@ -52,6 +52,8 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     runsOperations: false,
     /** Package updates replace the programs of running servers. */
     installsUpdates: false,
+    /** Unlogged tables have rows, so that a stop of the primary's service is taken for a restart. */
+    hasUnloggedRows: false,
     /** Backups and verifications run on a schedule. */
     takesBackups: false,
     /** An operator restores and upgrades the cluster. */

@@ -66,6 +66,8 @@ export class Retained {
   shortInLife: number | null = null;
   /** The WAL before this position may have been given up for lack of space, although it was not archived. */
   givenUpTo = 0;
+  /** Takes the place of the modelled free space, in any role. */
+  fixedFreeBytes: number | null = null;
   readonly #ready = new Set<number>();
   #queuedUpTo = 0;
   #named: { readonly life: number; readonly successors: Successors } | undefined;
@@ -75,6 +77,7 @@ export class Retained {
   get freeBytes(): number {
     const { phase, cluster } = this.server;
     const isShort = phase !== "primary" && cluster.world.nowMs < this.shortUntilMs;
+    if (this.fixedFreeBytes !== null) return this.fixedFreeBytes;
     return isShort ? 2 * reserveBytes - 2 * segmentSize : 2 ** 40;
   }
 

@@ -16,7 +16,7 @@ import { whyNoPrimary } from "../../postgres/prepare/source.js";
 import * as postmaster from "../../postgres/server/postmaster.js";
 import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primary-start.js";
 import { readShutdownProgress } from "../../postgres/server/shutdown-progress.js";
-import { unloggedBytes } from "../../postgres/server/unlogged.js";
+import { hasUnloggedTables, unloggedBytes } from "../../postgres/server/unlogged.js";
 import { holdFile } from "../../postgres/start-orders.js";
 import type { LocalServer, RestartProbes } from "../../postgres/types.js";
 import { walVolumeFreeBytes } from "../../postgres/volumes/wal-volume.js";
@@ -197,6 +197,8 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
     readControlFile: () => pollControlFile(pgdata),
     walFreeBytes: () => walVolumeFreeBytes(pgdata),
     oldestWalLsn: () => oldestWalLsn(pgdata),
+    unloggedBytes: () => unloggedBytes(pgdata),
+    hasUnloggedTables: () => hasUnloggedTables(pgdata),
     probeWalWrite: () => probeWrite(join(pgdata, "pg_wal")),
     findWalEnd: (timeline, from) => findWalEnd(pgdata, timeline, from),
     findReceivedWal: (timeline, from, receivedLsn) => findReceivedWal(pgdata, timeline, from, receivedLsn),
@@ -361,6 +363,5 @@ function createRestartProbes(pgdata: string, server: Pick<LocalServer, "inspect"
       );
       return row?.time ?? "";
     },
-    unloggedBytes: () => unloggedBytes(pgdata),
   };
 }

@@ -204,8 +204,10 @@ async function replaceOpenPrimary(
   const started = (to: NodeId | null) =>
     `switchover from ${nodeName(state, holder)} to ${targetName(state, to)} started`;
   if (args.planned !== false) {
-    const chosen = await requireSafeSwitchover(context, target, args.force === true);
-    const warning = args.warned === true ? null : await findUnloggedWarning(context);
+    const [chosen, warning] = await Promise.all([
+      requireSafeSwitchover(context, target, args.force === true),
+      args.warned === true ? null : findUnloggedWarning(context),
+    ]);
     await startSwitchover(context, current, chosen, args);
     return warning === null ? started(chosen) : `${started(chosen)}; ${warning}`;
   }

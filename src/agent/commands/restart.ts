@@ -16,13 +16,11 @@ import { needsRestart } from "../operations/rolling-restart/plan.js";
 import { command } from "../requests/command.js";
 import { type CommandContext, namedMember, primaryId, requireNoConflict } from "../requests/context.js";
 import { checkedByHandler, nodeArg, noResult, onlyNode, outline, stepArg } from "../requests/schemas.js";
+import { defaultRestartWaitMs } from "../server/restart-in-place.js";
 import { requireServer, requireSteady } from "./node.js";
 import { requireRestartable } from "./preflight.js";
 import { dueTime } from "./schedule.js";
 import { drainArgs, drainOptions } from "./switchover.js";
-
-/** How long the leader waits for a primary that restarts in place, unless the request says otherwise. */
-const defaultTimeoutMs = 300_000;
 
 const restartArgs = v.object({ node: nodeArg, ...restartRequestSchema.entries, ...drainArgs, step: stepArg });
 const scheduleArgs = v.object({ node: nodeArg, at: checkedByHandler<string>(), ...restartRequestSchema.entries });
@@ -106,7 +104,7 @@ async function restartNode(context: CommandContext, request: v.InferOutput<typeo
   const stop = async () => {
     requireTurn();
     checkRole(context, member, request);
-    const isPlanned = await context.inPlace.plan(request.timeoutMs ?? defaultTimeoutMs);
+    const isPlanned = await context.inPlace.plan(request.timeoutMs ?? defaultRestartWaitMs);
     if (!isPlanned && needsPermit(context, member)) {
       throw notInPlace(member, context.inPlace.whyNot() ?? "its state directory is not writable");
     }

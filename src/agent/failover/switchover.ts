@@ -4,6 +4,7 @@
  */
 
 import { describeError } from "../../control/errors.js";
+import { whyNotForRoom } from "../../control/failover/full-volume.js";
 import {
   candidateLimitMs,
   drainTimeoutMs,
@@ -301,8 +302,9 @@ export class Switchover {
   }
 
   #whyNoCandidate(lsn: Lsn = "0/0"): string | null {
-    const { clock, state, gossip } = this.#options;
-    return notReadyFor({ now: clock.now(), state: state(), gossip, lsn });
+    const { clock, state, gossip, health } = this.#options;
+    const input = { now: clock.now(), state: state(), gossip, lsn };
+    return notReadyFor(input) ?? (health.wantsToLeave ? whyNotForRoom(input) : null);
   }
 
   #report(text: string, draining = false): void {

@@ -55,7 +55,12 @@ export interface CommandContext {
     check: () => void,
   ) => Promise<void> | null;
   /** See `RestartInPlace`. */
-  readonly inPlace: { whyNot(): string | null; plan(waitMs: number): Promise<boolean>; cancel(): void };
+  readonly inPlace: {
+    whyNot(): string | null;
+    plan(waitMs: number): Promise<boolean>;
+    cancel(): void;
+    unloggedBytes(): Promise<number>;
+  };
   /** See `RestartSchedule`. */
   readonly restartSchedule: {
     requireEmpty(): void;

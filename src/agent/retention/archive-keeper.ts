@@ -23,6 +23,8 @@ export class ArchiveKeeper {
   readonly #local: LocalSlots;
   readonly #problems: Problems;
   #hasGivenUp = false;
+  /** As of the last round on a standby: it lacks WAL that the primary has not archived. */
+  lacksWal = false;
 
   constructor(local: LocalSlots) {
     this.#local = local;
@@ -73,8 +75,9 @@ export class ArchiveKeeper {
   async #asStandby(listing: SlotListing, floorLsn: Lsn): Promise<Finding[]> {
     const { access, context } = this.#local;
     const { archive } = context.state();
+    const lacksWal = archive !== undefined && (await access.walStart(listing, archive.fromLsn)) !== archive.fromLsn;
+    this.lacksWal = lacksWal;
     if (archive === undefined) return [];
-    const lacksWal = (await access.walStart(listing, archive.fromLsn)) !== archive.fromLsn;
     const hasGivenUp = lacksWal && compareLsn(archive.fromLsn, floorLsn) < 0;
     if (hasGivenUp && !this.#hasGivenUp) {
       const cause = "max_slot_wal_keep_size is exceeded or its volume is nearly full";

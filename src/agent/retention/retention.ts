@@ -117,6 +117,18 @@ export class Retention {
     return this.#parts !== null && !this.#hasChecked && Boolean(this.#options.state().slots?.slots.length);
   }
 
+  /**
+   * `Gossip.lacksRetainedWal`. It changes before any WAL is removed, unlike the findings, so that no peer hears of the room
+   * without hearing what it has cost.
+   */
+  get lacksWal(): boolean {
+    const { state, selfId } = this.#options;
+    if (this.#parts === null || currentHolder(state()) === selfId) return false;
+    const { room, archive } = this.#parts;
+    const isMissing = (lsn: Lsn) => !this.#hasChecked || compareLsn(lsn, room.floorLsn) < 0;
+    return archive.lacksWal || this.#needs().some(isMissing) || this.#findings.some(({ facts }) => facts?.losesSlots);
+  }
+
   /** The local slots that would stay behind at a change of primary. */
   get uncarried(): SlotsFound {
     const { found } = this.#options.slots;

@@ -169,6 +169,7 @@ export class RoomKeeper {
     const ownLsn = [...staying, ...this.#forksAhead()].reduce(earlierLsn, usage.ownLsn);
     const floorLsn = laterLsn(floorFor({ ...usage, ownLsn }, missingBytes(space), claims), this.#floorLsn);
     const isOlder = ({ restartLsn }: Pick<SlotState, "restartLsn">) => compareLsn(restartLsn ?? floorLsn, floorLsn) < 0;
+    if (this.#isSwitchoverTarget) return;
     this.#floorLsn = floorLsn;
     for (const slot of held.filter(isOlder)) await this.#giveUp(slot, listing, needs);
     for (const { name } of usage.pendingSlotCopies.filter(isOlder)) await access.evict(name);
@@ -183,6 +184,14 @@ export class RoomKeeper {
     // Request a restartpoint only with a segment's worth of free space. One that cannot write its files crashes the
     // server.
     if (freedBytes < missingBytes(space) && space.freeBytes + freedBytes >= segmentBytes) this.#requestRestartpoint();
+  }
+
+  /** The primary has chosen this node for what it has, and cannot change its mind once it has stopped. */
+  get #isSwitchoverTarget(): boolean {
+    const { state, selfId } = this.#local.context;
+    const { handover, phase } = state();
+    if (phase.kind === "recruit") return phase.reason === "switchover" && phase.target === selfId;
+    return handover?.target === selfId || currentHolder(state()) === selfId;
   }
 
   /** The switch points of the promotions whose markers this node has not replayed. */

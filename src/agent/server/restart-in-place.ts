@@ -6,8 +6,9 @@
 
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
-import { wouldFailOver } from "../../control/server/restart-permit.js";
+import { startTogetherMs, wouldFailOver } from "../../control/server/restart-permit.js";
 import type { CommandBody, Outcome } from "../../control/state/entries.js";
+import { currentHolder } from "../../control/state/queries.js";
 import type { Lsn } from "../../control/types.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
@@ -16,15 +17,17 @@ import { restartNoteFile } from "../../postgres/start-orders.js";
 import { Queue } from "../../storage/queue.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
-import type { StateStore } from "../environment.js";
+import type { Postmaster, StateStore } from "../environment.js";
 import { waitUntil, withTimeout } from "../runtime/clock.js";
 import { modeOf } from "../runtime/mode.js";
 import type { LeaseKeeper } from "./lease.js";
 import type { NodeRecord } from "./node-record.js";
 import type { ServerStatus } from "./status.js";
+import { unloggedLoss } from "./unlogged.js";
 
 export interface RestartInPlaceOptions extends NodeContext {
   readonly store: Pick<StateStore, "readFile" | "writeFile">;
+  readonly postmaster: Pick<Postmaster, "unloggedBytes" | "hasUnloggedTables">;
   readonly driver: Pick<RaftDriver, "refusalOf" | "status" | "campaign">;
   readonly lease: Pick<LeaseKeeper, "token" | "live">;
   readonly record: Pick<NodeRecord, "saveLeaseBoot">;
@@ -41,12 +44,18 @@ const noteSchema = v.pipe(
     /** Present once the server has stopped and its agent has committed itself not to release the lease. */
     shutdownLsn: v.exactOptional(v.string()),
     claimed: v.exactOptional(v.boolean()),
+    /** True if the service was stopped while unlogged tables may have had rows. */
+    hasUnloggedRows: v.exactOptional(v.boolean()),
   }),
 );
 type Note = v.InferOutput<typeof noteSchema>;
 
 /** How long the leader waits for a restarting primary whose agents have gone silent. */
 const longestSilenceMs = 30_000;
+/** How long the leader waits for a primary that restarts in place, unless a request says otherwise. */
+export const defaultRestartWaitMs = 300_000;
+/** A standby that starts beside a running primary hears from it within this time. */
+const firstGossipMs = 1000;
 const shortestClaimTimeoutMs = 30_000;
 /** How long the leader waits for a primary that starts after a hold. */
 const afterHoldWaitMs = 60_000;
@@ -59,9 +68,15 @@ export class RestartInPlace {
   readonly #options: RestartInPlaceOptions;
   #note: Note | null = null;
   readonly #writes = new Queue();
+  /** Settles when it is known whether the stop of the service would lose unlogged rows. */
+  #hasUnloggedRows: Promise<boolean> | null = null;
+  /** Null until the search has begun, and true while it runs. */
+  #mayHaveUnloggedTables: boolean | null = null;
+  readonly #startedAtMs: number;
 
   constructor(options: RestartInPlaceOptions) {
     this.#options = options;
+    this.#startedAtMs = options.clock.now();
   }
 
   /** Reads the previous agent's note. Call this before the first gossip. */
@@ -92,6 +107,31 @@ export class RestartInPlace {
     }
     if (this.#note === null) return 0;
     return Math.max(0, Math.min(longestSilenceMs, Math.floor(this.#note.awaitedUntilMs - clock.wallMs())));
+  }
+
+  /**
+   * `Gossip.awaitsPrimary`. After a stop of all nodes, a standby cannot know whether the primary's unlogged tables have rows,
+   * but it has their definitions.
+   */
+  awaitsPrimary(): boolean {
+    const { clock, state, selfId, gossip, config, postmaster } = this.#options;
+    const runningMs = clock.now() - this.#startedAtMs;
+    if (runningMs < firstGossipMs || runningMs > startTogetherMs || !modeOf(config()).hasServer) return false;
+    const holder = currentHolder(state());
+    if (holder === null || holder === selfId || state().phase.kind !== "steady") return false;
+    if (gossip.get(holder)?.written !== undefined) return false;
+    if (this.#mayHaveUnloggedTables === null) {
+      this.#mayHaveUnloggedTables = true;
+      const found = postmaster.hasUnloggedTables().catch(() => true);
+      void found.then((hasTables) => {
+        this.#mayHaveUnloggedTables = hasTables;
+      });
+    }
+    return this.#mayHaveUnloggedTables;
+  }
+
+  unloggedBytes(): Promise<number> {
+    return this.#options.postmaster.unloggedBytes();
   }
 
   /** Returns why this server cannot restart as the primary, or null. */
@@ -129,11 +169,19 @@ export class RestartInPlace {
   }
 
   /**
-   * Plans a restart in place when the service manager stops the primary, provided that no other node would take over.
+   * Plans a restart in place when the service manager stops the primary, provided that no other node would take over, or that
+   * unlogged tables have rows. Nobody can tell such a stop from the first half of a restart.
    */
   serverStopping(): void {
-    const { state, selfId, serverStatus } = this.#options;
-    if (!this.isPlanned && !serverStatus.leaving && !wouldFailOver(state(), selfId)) void this.plan(0);
+    const { clock, state, selfId, selfName, serverStatus } = this.#options;
+    if (this.isPlanned || serverStatus.leaving || this.#hasUnloggedRows !== null || this.whyNot() !== null) return;
+    const hasSuccessor = wouldFailOver(state(), selfId);
+    // Plan first, because the server may exit and `prepare` may run before the tables have been measured.
+    void this.plan(hasSuccessor ? defaultRestartWaitMs : 0);
+    this.#hasUnloggedRows = unloggedLoss(clock, selfName, this.unloggedBytes()).then((loss) => {
+      if (loss === null && hasSuccessor) this.cancel();
+      return loss !== null;
+    });
   }
 
   cancel(): void {
@@ -146,6 +194,7 @@ export class RestartInPlace {
    */
   async keepToken(token: Token, shutdownLsn: Lsn): Promise<boolean> {
     const { state, record, submit, log } = this.#options;
+    const hasUnloggedRows = this.isPlanned && this.#hasUnloggedRows !== null && (await this.#hasUnloggedRows);
     const note = this.#note;
     if (note === null || !this.isPlanned || !tokensEqual(state().current, token) || state().handover !== null)
       return false;
@@ -153,7 +202,11 @@ export class RestartInPlace {
     // no longer proves that the lease has ended.
     await record.saveLeaseBoot(false);
     // Keep the token even if this write fails, because a write that reports an error may still have reached the disk.
-    await this.#save({ ...note, token, shutdownLsn });
+    await this.#save({ ...note, token, shutdownLsn, ...(hasUnloggedRows && this.#shortWait()) });
+    if (hasUnloggedRows && wouldFailOver(state(), this.#options.selfId)) {
+      const wait = `the cluster waits ${longestSilenceMs / 1000} s for this server to return, to keep its unlogged tables`;
+      log.warning(`${wait}; to fail over now, run "pg_replica failover" on another node`);
+    }
     const outcome = await submit({ type: "permitRestart", token, shutdownLsn });
     if (!outcome.ok) log.info(`the restart permit will be requested again at the next start: ${outcome.message}`);
     return true;
@@ -176,8 +229,14 @@ export class RestartInPlace {
       return false;
     }
     await this.#options.record.saveLeaseBoot(true);
-    await this.#save({ ...note, claimed: true });
+    await this.#save({ ...note, claimed: true, ...(note.hasUnloggedRows && this.#shortWait()) });
+    if (note.hasUnloggedRows) this.#options.sendGossip();
     return true;
+  }
+
+  /** The wait for a service that was stopped with unlogged rows. It is short, because the service may stay down. */
+  #shortWait(): Pick<Note, "hasUnloggedRows" | "awaitedUntilMs"> {
+    return { hasUnloggedRows: true, awaitedUntilMs: this.#options.clock.wallMs() + longestSilenceMs };
   }
 
   /** Replaces the note after a swap. `permit` is that of the new generation, if this node is to open it. */
@@ -204,7 +263,8 @@ export class RestartInPlace {
   async #commitClaim(token: Token, shutdownLsn: Lsn, claim: string): Promise<string | null> {
     const { clock, leaseMs, driver, selfId } = this.#options;
     if (driver.status().config.voters.every((id) => id === selfId)) driver.campaign();
-    const untilMs = clock.now() + Math.max(shortestClaimTimeoutMs, 3 * leaseMs());
+    const timeoutMs = this.#note?.hasUnloggedRows ? startTogetherMs : shortestClaimTimeoutMs;
+    const untilMs = clock.now() + Math.max(timeoutMs, 3 * leaseMs());
     let outcome = await this.#submitUntil(untilMs, { type: "permitRestart", token, shutdownLsn });
     if (outcome.ok) outcome = await this.#submitUntil(untilMs, { type: "claimRestart", token, shutdownLsn, claim });
     if (outcome.ok) return null;

@@ -171,7 +171,7 @@ export class UpdateMonitor {
       const order = await this.#chooseOrder(view, down);
       // Like Debian's, a restart ends the transactions that remain. Forcing a switchover would also overrule its hook.
       const drain = { timeoutMs: null, force: order.switchover === null };
-      const plan = planFor(view, order, new Map(), { timeoutMs: restartTimeoutMs, drain });
+      const plan = planFor(view, order, new Map(), { timeoutMs: restartTimeoutMs, drain, keepsUnloggedRows: true });
       this.#reschedule();
       if (!this.#isDue) return;
       // The ID is refused if another operation has started since this view, for example that of another updated node.
@@ -193,7 +193,7 @@ export class UpdateMonitor {
     // A switchover would empty the unlogged tables, which Debian's restart keeps. One that has failed is not repeated.
     // With a member down, the successor could need the vote or the confirmations of the server that is restarting.
     const isFirstChoice = isPrimary && this.#attempts === 0 && down.length === 0;
-    const maySwitchOver = isFirstChoice && (await call("unloggedBytes", {}).catch(() => null)) === 0;
+    const maySwitchOver = isFirstChoice && (await call("unloggedWarning", {}).catch(describeError)) === null;
     for (const to of maySwitchOver ? successorsAfterUpdate(view) : []) {
       const isSafe = await call("preflight", { target: to }).then(
         () => true,

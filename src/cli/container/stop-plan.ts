@@ -16,8 +16,11 @@ export type StopStep =
   /** The best candidate comes first. */
   | { readonly kind: "switchover"; readonly candidates: readonly string[] };
 
-/** @param staying the nodes that the cluster is to have. If empty, all nodes may be stopping, so none waits for another. */
-export function nextStopStep(view: NodeView, staying: readonly string[]): StopStep {
+/**
+ * @param staying the nodes that the cluster is to have. If empty, all nodes may be stopping, so none waits for another.
+ * @param hasUnloggedRows true if a switchover would lose rows, so that a primary that stays should restart in place
+ */
+export function nextStopStep(view: NodeView, staying: readonly string[], hasUnloggedRows = false): StopStep {
   const { self, members } = view;
   const stays = (name: string): boolean => staying.length === 0 || staying.includes(name);
   const wait = (why: string, isNeeded = false): StopStep =>
@@ -36,7 +39,7 @@ export function nextStopStep(view: NodeView, staying: readonly string[]): StopSt
     member === leading || member.state === (member.role === "witness" ? "running" : "streaming");
   const others = voters.filter((member) => member.id !== self.id && isUp(member));
   const isNeeded = voters.some(({ id }) => id === self.id) && others.length < majorityOf(voters.length);
-  if (leading.id === self.id && !(view.paused && stays(self.name))) {
+  if (leading.id === self.id && !((view.paused || hasUnloggedRows) && stays(self.name))) {
     // A rolling update reaches the first name last, so the role moves at most twice, and never back to older settings.
     const candidates = others
       .filter((member) => stays(member.name) && whyNotPromoted(member) === null)

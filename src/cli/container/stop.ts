@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { findAgent, readInformedView } from "../client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../errors.js";
 import { CanceledError, runFailover } from "../manage/failover.js";
+import { readUnloggedWarning } from "../manage/unlogged.js";
 import { drainingAgentOf } from "../options/drain.js";
 import type { Terminal } from "../output/terminal.js";
 import { nextStopStep } from "./stop-plan.js";
@@ -29,8 +30,9 @@ export async function runContainerStop(pgdata: string, staying: readonly string[
   const advance = async (): Promise<string | null> => {
     const agent = await findAgent({ pgdata });
     const view = await readInformedView(agent);
+    const hasUnloggedRows = view.primary === view.self.name && (await readUnloggedWarning(agent)) !== null;
     answeredMs = performance.now();
-    const step = nextStopStep(view, staying);
+    const step = nextStopStep(view, staying, hasUnloggedRows);
     switch (step.kind) {
       case "stop":
         return null;

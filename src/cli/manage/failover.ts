@@ -37,7 +37,7 @@ export interface FailoverOptions extends ChangeOptions {
   readonly kind: "switchover" | "failover";
   readonly candidate: string | null;
   readonly allowDataLoss: boolean;
-  /** The caller has already said what becomes of commits. */
+  /** The caller has already said what becomes of commits and unlogged tables. */
   readonly hasWarned?: boolean;
   /** How long to wait for the new primary. */
   readonly deadlineMs: number;
@@ -56,7 +56,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   warnOfArchiving(before, options.candidate, terminal);
   if (!planned) warnOfLongReplay(before, options.candidate, terminal);
   if (planned) warnOfSlowPrimary(before, terminal);
-  if (planned) await warnOfUnloggedData(agent, terminal);
+  const loss = planned && !options.hasWarned ? await warnOfUnloggedData(agent, terminal) : "";
   const place = ` (in cluster ${before.clusterId ?? "?"})`;
   const args = {
     target: options.candidate,
@@ -67,7 +67,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
     allow_data_loss: options.allowDataLoss,
   };
   if (options.dryRun) await dryRun(agent, "failover", args);
-  if (!(await isAgreed(terminal, what, options, place))) return;
+  if (!(await isAgreed(terminal, what + loss, options, place))) return;
   const asked = async () => (await readView(agent)).history.some((entry) => isRequest(entry, before));
   const started = await propose(agent, "failover", args, { deadlineMs: options.deadlineMs, terminal, isDone: asked });
   terminal.note(String(started));

@@ -10,6 +10,7 @@ import { CliError, exitCodes } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { runFailover } from "./failover.js";
+import { warnOfUnloggedData } from "./unlogged.js";
 
 export interface RemoveOptions extends ChangeOptions {
   /** Allows removing the primary, after a switchover. */
@@ -41,7 +42,8 @@ export async function runRemove(
     });
   }
   warnOfCommits(before, terminal, { removed: [node], ...(isPrimary && { successor: null }) });
-  if (!(await isAgreed(terminal, what, options))) return;
+  const loss = isPrimary && healthyPrimary(before) !== undefined ? await warnOfUnloggedData(agent, terminal) : "";
+  if (!(await isAgreed(terminal, what + loss, options))) return;
   if (isPrimary) await switchOver(agent, before, options.deadlineMs, terminal);
   const isGone = async () => {
     const { self, members } = await readView(agent);

@@ -18,7 +18,7 @@ import { localContext, runOperation } from "../operations/run.js";
 import { isAgreed, type Terminal } from "../output/terminal.js";
 import { warnOfArchiving, warnOfSlots } from "./failover.js";
 import { planRestart, type RestartOptions } from "./restart-plan.js";
-import { warnOfUnloggedData } from "./unlogged.js";
+import { readUnloggedWarning, warnOfUnloggedData } from "./unlogged.js";
 
 /** Returns false if there is nothing to restart. */
 export async function runRestart(agent: AgentClient, options: RestartOptions, terminal: Terminal): Promise<boolean> {
@@ -28,10 +28,14 @@ export async function runRestart(agent: AgentClient, options: RestartOptions, te
     return true;
   }
   const pending = await readPending(agent, view, options);
-  const order = planRestart(view, options, pending);
+  // Whoever names a candidate asks for a switchover, and is asked about the unlogged tables below.
+  const keepsUnloggedRows = options.candidate === null;
+  const mayChoose = options.rolling && keepsUnloggedRows && options.inPlace !== true;
+  const hasUnloggedRows = mayChoose && (await readUnloggedWarning(agent)) !== null;
+  const order = planRestart(view, hasUnloggedRows ? { ...options, inPlace: true } : options, pending);
   const { restarts, switchover } = order;
   const { deadlineMs: timeoutMs, drain } = options;
-  const plan = planFor(view, order, pending, { timeoutMs, ...(drain && { drain }) });
+  const plan = planFor(view, order, pending, { timeoutMs, keepsUnloggedRows, ...(drain && { drain }) });
   if (plan.steps.length === 0) {
     terminal.print("no restart is pending");
     return false;
@@ -45,11 +49,13 @@ export async function runRestart(agent: AgentClient, options: RestartOptions, te
     await agent.call("preflight", { target: switchover.to });
     warnOfSlots(view, switchover.to, terminal);
     warnOfArchiving(view, switchover.to, terminal, pending.get(switchover.to)?.settings.includes("archive_mode"));
-    await warnOfUnloggedData(agent, terminal);
   }
+  if (hasUnloggedRows && restarts.includes(plan.primary ?? ""))
+    terminal.note(`${plan.primary} stays the primary, because a switchover would empty its unlogged tables`);
+  const loss = switchover === null || keepsUnloggedRows ? "" : await warnOfUnloggedData(agent, terminal);
   warnOfRestarts(view, order, terminal);
   const changes = plan.steps.filter(({ action }) => action === "restart" || action === "switchover");
-  if (!(await isAgreed(terminal, changes.map(({ text }) => text).join("; "), options))) return true;
+  if (!(await isAgreed(terminal, changes.map(({ text }) => text).join("; ") + loss, options))) return true;
   if (options.node === null) await runOperation(agent, plan, terminal);
   else await restartOne(agent, requestFor(options.node), terminal).catch(rethrowForCli);
   return true;

@@ -5,7 +5,7 @@ import { dryRun, warnOfCommits } from "../client/preflight.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { checkRequest } from "./failover.js";
-import { warnOfUnloggedData } from "./unlogged.js";
+import { emptiesUnlogged, warnOfUnloggedData } from "./unlogged.js";
 
 export interface ScheduleOptions extends ChangeOptions {
   readonly candidate: string | null;
@@ -20,7 +20,8 @@ export async function runSchedule(agent: AgentClient, options: ScheduleOptions, 
   if (options.dryRun) await dryRun(agent, "schedule", { target: options.candidate, at });
   warnOfCommits(view, terminal, { successor: options.candidate });
   await warnOfUnloggedData(agent, terminal);
-  const what = `switch over from ${view.primary} to ${options.candidate ?? "the most advanced standby"} at ${at}`;
+  // Ask about unlogged tables even if they are empty now, because nobody can be asked when the switchover is due.
+  const what = `switch over from ${view.primary} to ${options.candidate ?? "the most advanced standby"} at ${at}${emptiesUnlogged}`;
   if (!(await isAgreed(terminal, what, options))) return;
   terminal.print(await agent.call("schedule", { target: options.candidate, from: view.primary, at }));
 }

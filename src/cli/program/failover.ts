@@ -27,7 +27,7 @@ export function addFailoverCommands(program: Command, terminal: Terminal): void 
     };
     await runFailover(await drainingAgentOf(flags), { kind, ...options }, terminal);
   };
-  withDrain(failover("switchover", "hand over the primary role to a standby without data loss"))
+  withDrain(failover("switchover", "hand over the primary role to a standby without losing a commit"))
     .addOption(
       new Option("--cancel", "cancel the switchover in progress").conflicts([
         "candidate",

@@ -92,9 +92,12 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
     });
   const restart = program.command("restart [node]").description("restart one node, or all nodes in turn");
   withDrain(withFormat(withChange(withTarget(restart))))
-    .option("--rolling", "restart each standby in turn, then switch over and restart the old primary")
+    .option(
+      "--rolling",
+      "restart each standby in turn, then switch over, or restart the primary in place if unlogged tables have rows",
+    )
     .option("--pending", "skip nodes that have no pending restart")
-    .option("--in-place", "restart the primary without a switchover, which keeps unlogged tables")
+    .option("--in-place", "restart the primary without a switchover")
     .option("--scheduled <time>", "restart the node at this time, such as 2030-01-31T03:00+01:00")
     .option("--candidate <node>", "with --rolling: standby to promote")
     .option("--timeout <seconds>", "how long to wait for each server without progress", seconds(1, 3600), 120)

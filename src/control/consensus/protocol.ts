@@ -27,6 +27,7 @@ export function protocolOf({ protocol = 0 }: Pick<ControlState, "protocol">): nu
 
 /** The version that every member must speak before this command is proposed. Automatic failover needs only the oldest. */
 function protocolNeeded(command: CommandBody): number {
+  if (command.type === "startOperation" && "keepsUnloggedRows" in command.plan) return 6;
   return command.type === "cancelHandover" && command.fact?.kind === "canceledByOperator" ? 6 : protocols.oldest;
 }
 

@@ -50,6 +50,10 @@ export function isSwitchoverLate(input: LeaderInput): boolean {
 
 export function isRestarting(input: LeaderInput): boolean {
   const heard = heardFromHolder(input);
+  // After a stop of all nodes, nobody remembers the holder's own request.
+  const asks = ({ id }: Member) =>
+    input.gossip.get(id)?.gossip.awaitsPrimary === true && heardWithin(input, id, input.state.leaseMs);
+  if (heard?.written === undefined && input.state.members.some(asks)) return true;
   return heard?.gossip.restartWaitMs !== undefined && input.now - heard.receivedAtMs < heard.gossip.restartWaitMs;
 }
 

@@ -23,6 +23,7 @@ import {
 } from "../state/queries.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { elect } from "./election/elect.js";
+import { afterFullVolume } from "./full-volume.js";
 import { giveWay, giveWayAfterAttempts, isWorseConnected } from "./give-way.js";
 import {
   hasAlternative,
@@ -118,7 +119,7 @@ export const failoverTable: readonly FailoverRow[] = [
       if (input.state.paused && !mayHolderResume(input)) return null;
       const holder = currentHolder(input.state);
       const text = `Node ${holderName(input)} started as a standby instead of restarting in place.`;
-      return begin(input, "released", text, input.state.paused ? holder : null);
+      return input.state.paused ? begin(input, "released", text, holder) : automatic(input, "released", text);
     },
   },
   {
@@ -309,13 +310,15 @@ export const failoverTable: readonly FailoverRow[] = [
 ];
 
 /**
- * Begins a failover unless automatic failover is paused. It keeps the target of a forced switchover. The `failover` command
+ * Begins a failover unless automatic failover is paused, or waits after a full volume. It keeps the target of a forced switchover. The `failover` command
  * starts such a switchover if the primary still appears healthy, although it may have just failed.
  */
 function automatic(input: LeaderInput, reason: FailoverReason, text: string): LeaderAction | null {
   const { paused, handover } = input.state;
   const target = handover?.drain?.force === true ? memberById(input.state, handover.target ?? 0) : undefined;
-  return paused ? null : begin(input, reason, text, isElectable(target) ? target.id : null);
+  const full = afterFullVolume(input);
+  if (paused || full?.kind === "wait") return null;
+  return begin(input, reason, text, isElectable(target) ? target.id : (full?.target ?? null));
 }
 
 function begin(input: LeaderInput, reason: FailoverReason, text: string, target: NodeId | null = null): LeaderAction {

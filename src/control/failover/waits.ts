@@ -14,6 +14,7 @@ import {
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
 import { elect } from "./election/elect.js";
+import { afterFullVolume } from "./full-volume.js";
 import {
   aliveElectors,
   hasAlternative,
@@ -73,9 +74,11 @@ export function whyPrimaryIsAwaited(input: LeaderInput): string | null {
   if (input.state.paused && isHolderBack(input) && !mayHolderResume(input)) {
     return `${name} has restarted as a standby and is tagged nofailover or in maintenance; automatic failover is paused`;
   }
+  const full = !input.state.paused && (isReleased(input.state) || input.silence !== null) && afterFullVolume(input);
+  if (full && full.kind === "wait") return `${name} has stopped accepting writes: ${full.why}`;
   if (isReleased(input.state))
     return `${name} has stopped accepting writes; waiting for it: automatic failover is paused`;
-  if (isRestarting(input)) return `waiting for ${name} to restart`;
+  if (isRestarting(input)) return `waiting for ${name} to restart; to replace it now, run "pg_replica failover"`;
   if (unclaimedPermit(input.state) !== null && (input.state.paused || !hasAlternative(input))) {
     return `${name} has shut down; waiting for it: ${whyNobodyElse(input)}`;
   }

@@ -179,6 +179,8 @@ export const coreGossipSchema = s.openObject({
   stopsFor: s.optional(v.picklist(["restart", "switchover", "reinit"])),
   /** From a primary that is restarting in place: how much longer the leader should wait for it. */
   restartWaitMs: s.optional(s.counter),
+  /** From a standby that has just started and has unlogged tables: the primary may be starting too. Absent before 0.10.0. */
+  awaitsPrimary: flag,
   scheduledRestart: s.optional(scheduledRestartSchema),
   applied: s.counter,
   lease: v.nullable(s.openObject({ token: s.token, remainingMs: finite })),
@@ -243,6 +245,8 @@ export const coreGossipSchema = s.openObject({
   config: s.optional(s.openObject({ ...configStatusSchema.entries, digest: s.longText })),
   /** Free space on the WAL volume beyond this node's reserve; absent or null if not reported. */
   walRoomBytes: s.optional(v.nullable(finite)),
+  /** From a standby that lacks, or may lack, a recorded slot or unarchived WAL. Absent before 0.10.0. */
+  lacksRetainedWal: flag,
   /** Set by a primary whose server does not answer its probes. The other nodes then test their storage. */
   unresponsive: s.optional(v.boolean()),
   /** True if that test has just succeeded. Undefined without a running server. */

@@ -33,6 +33,8 @@ export interface Heard {
   /** When the member last reported a rewind or re-clone in progress, by the receiver's clock. */
   readonly rejoiningAtMs?: Millis | undefined;
   readonly plannedStop?: PlannedStop | undefined;
+  /** When the member last lacked room for WAL, by the receiver's clock. It is over once the member has reported room. */
+  readonly walShortage?: { readonly atMs: Millis; readonly isOver: boolean } | undefined;
   /** When the member last reported a `promotionWait`, on the receiver's clock, and for which token. */
   readonly lastPromotionWait?: { readonly token: Token; readonly atMs: Millis } | undefined;
 }
@@ -70,7 +72,14 @@ export function hear(gossip: Gossip, id: NodeId, all: HeardGossip, receivedAtMs:
     rejoiningAtMs,
     plannedStop: notePlannedStop(before, gossip, receivedAtMs),
     lastPromotionWait,
+    walShortage: noteShortage(before?.walShortage, gossip, receivedAtMs),
   };
+}
+
+/** An agent whose server is down does not measure the volume, so a shortage lasts until the server is back. */
+function noteShortage(before: Heard["walShortage"], { walRoomBytes }: Gossip, atMs: Millis): Heard["walShortage"] {
+  const isShort = typeof walRoomBytes === "number" ? walRoomBytes < 0 : before?.isOver === false;
+  return isShort ? { atMs, isOver: false } : before && { ...before, isOver: true };
 }
 
 /** Since when a member's gossip has arrived without a gap, and the member has neither begun nor ceased to serve as the primary. */

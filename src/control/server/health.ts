@@ -4,6 +4,7 @@
  */
 
 import type { Millis, NodeId } from "../../raft/types.js";
+import { howToGiveUpRetained, lacksRetained } from "../failover/full-volume.js";
 import { needsConsent } from "../failover/handicap.js";
 import type { HeardGossip } from "../peers/heard.js";
 import type { WalSpace } from "../retention/wal-space.js";
@@ -61,6 +62,8 @@ export interface Successor {
   readonly replayLsn: Lsn | null;
   /** True if only an operator may switch over to it. */
   readonly needsConsent: boolean;
+  /** True if it lacks a slot or unarchived WAL, which is often why it has room. */
+  readonly lacksRetained?: boolean;
 }
 
 export type Health =
@@ -208,6 +211,7 @@ function fullVolume(input: HealthInput): Health | null {
   if (target !== null) return { kind: "leave", why: `${why}, ${target.name} has more`, target: target.id };
   if (paused) return { kind: "warning", why: `${why}; failover is paused` };
   const unfit = input.successors().find(hasRoom);
+  if (unfit?.lacksRetained) return { kind: "warning", why: `${why}, and ${howToGiveUpRetained(unfit.name)}` };
   const others = unfit ? `a switchover to ${unfit.name} needs an operator's consent` : "no standby has more room";
   return { kind: "warning", why: `${why}, and ${others}` };
 }
@@ -218,7 +222,9 @@ function hasRoom({ walRoomBytes: room }: Successor): boolean {
 
 /** The successor with the most free WAL space, if any has enough. */
 function withMostWalSpace(successors: readonly Successor[]): Successor | null {
-  const roomy = successors.filter((successor) => hasRoom(successor) && !successor.needsConsent);
+  const roomy = successors.filter(
+    (successor) => hasRoom(successor) && !successor.needsConsent && !successor.lacksRetained,
+  );
   return roomy.reduce<Successor | null>(
     (best, successor) => (best === null || (successor.walRoomBytes ?? 0) > (best.walRoomBytes ?? 0) ? successor : best),
     null,
@@ -243,6 +249,15 @@ export function successorsOf(
     const isFit = nowMs - heard.receivedAtMs <= state.leaseMs && seen === "streaming";
     if (!isFit || !tokensEqual(token, state.current)) return [];
     const isUnfit = needsConsent({ state, gossip, now: nowMs }, member);
-    return [{ id: member.id, name: member.name, walRoomBytes: room, replayLsn, needsConsent: isUnfit }];
+    return [
+      {
+        id: member.id,
+        name: member.name,
+        walRoomBytes: room,
+        replayLsn,
+        needsConsent: isUnfit,
+        ...(lacksRetained({ state, gossip }, member.id) && { lacksRetained: true }),
+      },
+    ];
   });
 }

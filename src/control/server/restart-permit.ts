@@ -10,6 +10,9 @@ import { currentHolder, isElectable, isReleased, nodeName, unclaimedPermit } fro
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 
+/** After a stop of all nodes, how far apart they may start without emptying the unlogged tables. */
+export const startTogetherMs = 120_000;
+
 /** True if the leader would promote another node when this primary stops. */
 export function wouldFailOver(state: ControlState, primary: NodeId): boolean {
   return !state.paused && state.members.some((member) => member.id !== primary && isElectable(member));

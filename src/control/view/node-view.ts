@@ -25,6 +25,8 @@ export interface NodeView {
   /** From the cluster configuration. */
   readonly clusterName?: string;
   readonly configVersion?: number;
+  /** The version of the peer protocol, once the cluster has moved on from that of 0.9.0. */
+  readonly protocol?: number;
   readonly systemIdentifier: string | null;
   /** Present after a restore or an upgrade. */
   readonly generation?: { readonly number: number; readonly serverMajor: number };

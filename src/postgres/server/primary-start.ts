@@ -25,7 +25,8 @@ export function hasRestartNote(stateDir: string): boolean {
 /** True during a restart that an operator has asked the agent for, as opposed to a stop of the service. */
 export function isRestartAwaited(stateDir: string): boolean {
   try {
-    return JSON.parse(readFileIfThere(join(stateDir, restartNoteFile)) ?? "").awaitedUntilMs > Date.now();
+    const note = JSON.parse(readFileIfThere(join(stateDir, restartNoteFile)) ?? "");
+    return note.awaitedUntilMs > Date.now() && note.hasUnloggedRows !== true;
   } catch {
     return false;
   }

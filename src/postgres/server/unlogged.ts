@@ -1,19 +1,29 @@
 /** Measures unlogged tables by their files, which covers every database without connecting to any. */
-import { opendir, readdir, stat } from "node:fs/promises";
+import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { isMissing } from "../../storage/durable-file.js";
 import { readText } from "../../storage/limited-read.js";
 
 export async function unloggedBytes(pgdata: string): Promise<number> {
   let bytes = 0;
+  for await (const path of unloggedTables(pgdata)) bytes += await mainForkBytes(path);
+  return bytes;
+}
+
+export async function hasUnloggedTables(pgdata: string): Promise<boolean> {
+  for await (const _ of unloggedTables(pgdata)) return true;
+  return false;
+}
+
+/** Yields the path of each table's main fork. It reads only the names of all other files. */
+async function* unloggedTables(pgdata: string): AsyncGenerator<string> {
   for (const directory of await databaseDirectories(pgdata)) {
-    for await (const { name } of await opendir(directory, { bufferSize: 1024 }).catch(orIfMissing([]))) {
+    for (const name of await readdir(directory).catch(orIfMissing([]))) {
       // Only unlogged relations have an init fork. A table's is empty, whereas that of an index or sequence is not.
-      if (!/^\d+_init$/.test(name) || (await sizeOf(join(directory, name))) > 0) continue;
-      bytes += await mainForkBytes(join(directory, name.replace("_init", "")));
+      if (name.endsWith("_init") && (await sizeOf(join(directory, name))) === 0)
+        yield join(directory, name.replace("_init", ""));
     }
   }
-  return bytes;
 }
 
 async function databaseDirectories(pgdata: string): Promise<string[]> {

@@ -74,6 +74,42 @@ scenario("a paused cluster keeps unlogged rows when the primary is stopped last"
   assert.equal(await unloggedRows(cluster, "a"), 1000);
 });
 
+scenario(
+  "unlogged rows survive a rolling restart, and restarts of the primary's service and of all",
+  async (cluster) => {
+    await ask(cluster, "a", "SELECT pg_replica.resume()");
+    const expectKept = async () => {
+      await cluster.waitForHealthy(deadlineMs);
+      assert.equal(await unloggedRows(cluster, "a"), 1000);
+    };
+    const { code, err } = await pgReplica(cluster, "b", "restart", "--rolling", "--yes");
+    assert.equal(code, 0, err);
+    assert.match(err, /a stays the primary/);
+    await expectKept();
+    for (const order of [["a"], ["a", "b", "c"]]) {
+      for (const name of order) await cluster.node(name).stopService();
+      for (const name of order.toReversed()) cluster.node(name).startHost();
+      await expectKept();
+    }
+  },
+);
+
+scenario("a switchover asks about unlogged rows, and a rolling restart switches over without them", async (cluster) => {
+  assert.match((await pgReplica(cluster, "b", "switchover")).err, /which empties all unlogged tables.*--yes/s);
+  await ask(cluster, "a", "TRUNCATE scratch");
+  assert.doesNotMatch((await pgReplica(cluster, "b", "switchover")).err, /unlogged/);
+  assert.match((await pgReplica(cluster, "b", "restart", "--rolling", "--dry-run")).out, /switch over from a/);
+  // Rows that arrive during the standbys' restarts stop the operation before its switchover.
+  const pid = cluster.node("b").postmasterPid();
+  const restart = pgReplica(cluster, "a", "restart", "--rolling", "--yes");
+  await waitFor("b to stop", () => cluster.node("b").postmasterPid() !== pid, deadlineMs);
+  const client = new pg.Client(serverConfig(cluster, cluster.node("a")));
+  await client.connect();
+  await client.query("INSERT INTO scratch SELECT generate_series(1, 1000)").finally(() => client.end());
+  assert.match((await restart).err, /Run "pg_replica restart a --in-place"/);
+  assert.equal(await unloggedRows(cluster, "a"), 1000);
+});
+
 scenario("a used permit cannot be claimed from a copy of the note", async (cluster) => {
   const { node, note } = await stopAndClaim(cluster);
   const log = await watchLog(cluster, node.name);

@@ -136,6 +136,8 @@ scenario("the primary writes and restarts while both standbys are stopped for ma
   assert.equal(await unloggedRows(cluster, "a"), 1001);
   for (const name of ["b", "c"]) cluster.node(name).startHost();
   await expectVoters("a,b,c");
+  // The later rolling restarts are to switch over.
+  await ask(cluster, "a", "DROP TABLE scratch");
 });
 
 scenario("a rolling restart finishes after its CLI is killed, and restarts each server once", async (cluster) => {

@@ -55,6 +55,7 @@ async function switchingAgent(polls = 2): Promise<FakeAgent> {
       left = polls;
       return "switchover from a to b started";
     }
+    if (command === "unloggedWarning") return null;
     if (left === null) return primaryView();
     left -= 1;
     return left > 0 ? primaryView({ phase: "recruit" }) : later;
@@ -122,6 +123,7 @@ test("switchover waits until the new primary is open and prints the timeline", a
 test("a switchover is not repeated if its first attempt took effect despite an error", async () => {
   let attempts = 0;
   agent = await startFakeAgent((command) => {
+    if (command === "unloggedWarning") return null;
     if (command !== "failover") return attempts < 2 ? primaryView() : later;
     attempts += 1;
     throw attempts === 1 ? new CliError("no-answer", "it may be lost") : new CliError("other-primary", "it is b");

@@ -1,5 +1,6 @@
 /** Chooses the nodes of a rolling restart, their order and the steps. */
 
+import { protocolOf } from "../../../control/consensus/protocol.js";
 import type { RestartPlan, RestartStep } from "../../../control/state/operations/rolling-restart.js";
 import { factsOf } from "../../../control/values/findings.js";
 import type { MemberView, NodeView } from "../../../control/view/node-view.js";
@@ -57,7 +58,7 @@ export function planFor(
   view: NodeView,
   { restarts, switchover }: RestartOrder,
   pending: PendingByNode,
-  limits: Pick<RestartPlan, "timeoutMs" | "drain">,
+  { keepsUnloggedRows, ...limits }: Pick<RestartPlan, "timeoutMs" | "drain" | "keepsUnloggedRows">,
 ): RestartPlan {
   const primary = view.standbyCluster === undefined ? view.primary : null;
   const steps: RestartStep[] = [];
@@ -79,7 +80,8 @@ export function planFor(
     if (steps.length > 0 && loweredLimits(pending.get(node)).length > 0)
       steps.push({ action: "checkLimits", node, text: `check the limits of ${node}` });
   }
-  return { kind: "rollingRestart", steps, primary, ...limits };
+  const checksAgain = keepsUnloggedRows === true && switchover !== null && protocolOf(view) >= 6;
+  return { kind: "rollingRestart", steps, primary, ...limits, ...(checksAgain && { keepsUnloggedRows }) };
 }
 
 export function isPending({ name, pendingRestart }: MemberView, pending: PendingByNode): boolean {

@@ -95,7 +95,7 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
     ...(isInUse ? [] : fateOfBackups(survey, document.backup?.keep)),
     ...absent.map((node) => `give ${node} the settings when it returns, without trying them there`),
     ...(replaced.length > 0 ? [`stop the present archiving on ${replaced.join(", ")}`] : []),
-    ...(restarts ? ["restart every server in turn for archive_mode, which includes a switchover"] : []),
+    ...(restarts ? ["restart every server in turn for archive_mode, which briefly interrupts writes"] : []),
   ];
   if (!(await isAgreed(terminal, changes.join("; "), changeOf(flags)))) return changed;
   await proveShared(agent, settings, nodes, isInUse || flags.replaceOriginal ? null : view.clusterId);

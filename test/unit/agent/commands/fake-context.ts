@@ -53,7 +53,7 @@ export function fakeContext(cluster: Cluster, { members = {}, ...overrides }: Co
     rejoining: () => false,
     whyNotClonable: async () => null,
     restartServer: () => {},
-    inPlace: { whyNot: () => null, plan: async () => true, cancel: () => undefined },
+    inPlace: { unloggedBytes: async () => 0, whyNot: () => null, plan: async () => true, cancel: () => undefined },
     restartSchedule: { requireEmpty: () => {}, add: async () => {}, cancel: async () => {} },
     reloadServer: async () => true,
     recloneServer: (source) => void rebuilds.push(source),

@@ -35,6 +35,7 @@ function agent(name: "a" | "b", change: Partial<typeof defaults> = {}, overrides
     askMember: async (member, command) => `${command} on ${member.name}`,
     restartServer: () => void events.push("restart"),
     inPlace: {
+      unloggedBytes: async () => 0,
       whyNot: () => whyNotInPlace,
       plan: async (waitMs) => {
         const isPlanned = name === "a" && whyNotInPlace === null && isNoteWritable;
@@ -98,6 +99,7 @@ test("an operation does not keep a node without a majority from restarting", asy
 
 test("a restart in place is withdrawn if its operation is canceled while it is being planned", async () => {
   const inPlace: CommandContext["inPlace"] = {
+    unloggedBytes: async () => 0,
     whyNot: () => null,
     plan: async () => cluster.try({ type: "cancelOperation", id: 1, requestedBy: "bob" }).ok,
     cancel: () => void events.push("withdraw"),

@@ -43,7 +43,7 @@ function primary(change: Partial<Facts> = {}) {
   const events: string[] = [];
   const record = (event: string) => void events.push(event);
   const candidate: Heard = {
-    gossip: gossip(2, { token: cluster.first }),
+    gossip: gossip(2, { token: cluster.first, applied: Number.MAX_SAFE_INTEGER }),
     get receivedAtMs() {
       return facts.isCandidateAlive ? clock.now() : -60_000;
     },

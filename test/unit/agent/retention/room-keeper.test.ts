@@ -46,6 +46,17 @@ for (const [freeBytes, slots, walStart] of [
   });
 }
 
+test("a standby says when it has given something up, and gives up nothing as the target of a switchover", async () => {
+  const model = await lagging();
+  const { b, c, cluster } = model;
+  assert.deepEqual([b.retention.lacksWal, c.retention.lacksWal], [false, false]);
+  cluster.apply({ type: "handover", from: cluster.first, target: 2 });
+  for (const node of [b, c]) setFree(node, 199);
+  for (const node of [b, c]) await node.round();
+  assert.deepEqual([b.userSlots.length, c.userSlots.length], [3, 2]);
+  assert.deepEqual([b.retention.lacksWal, c.retention.lacksWal], [false, true]);
+});
+
 test("a standby under load gives up as much as twenty seconds of WAL need, but no copy that retains nothing", async () => {
   const model = await lagging();
   setFree(model.b, 500, 1000);

@@ -14,6 +14,7 @@ test("a restart in place cannot be planned once the server has exited", async ()
       sendGossip: () => {},
       store: { readFile: async () => null, writeFile: async () => {} },
       driver: { refusalOf: () => null } as unknown as RestartInPlaceOptions["driver"],
+      postmaster: { unloggedBytes: async () => 0, hasUnloggedTables: async () => false },
       lease: { token: first, live: true },
       record: { saveLeaseBoot: async () => {} },
       serverStatus: { observation: null, serverGone, leaving: false },

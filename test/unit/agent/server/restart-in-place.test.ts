@@ -22,6 +22,7 @@ class Host {
   /** Writes wait for this. */
   disk: Promise<void> | null = null;
   hasLeader = true;
+  unloggedBytes = async () => 0;
 
   constructor(names?: readonly string[]) {
     this.cluster = steadyCluster(names);
@@ -53,6 +54,7 @@ class Host {
       sendGossip: () => events.push("sendGossip"),
       store: { readFile: async () => this.note, writeFile: async (_name, text) => this.#write(String(text)) },
       driver: driver as unknown as RestartInPlaceOptions["driver"],
+      postmaster: { unloggedBytes: () => this.unloggedBytes(), hasUnloggedTables: async () => false },
       lease,
       record,
       serverStatus,
@@ -161,6 +163,7 @@ test("a primary that its service manager stops keeps its token only if no other 
     const agent = await host.startPrimaryAgent();
     for (const change of changes) change(host, agent);
     agent.inPlace.serverStopping();
+    await host.clock.advance(1);
     return agent.inPlace.isPlanned;
   };
   assert.equal(await plansRestart(new Host()), false);
@@ -169,6 +172,25 @@ test("a primary that its service manager stops keeps its token only if no other 
   const stopByAgent: Change = (_, { serverStatus }) => Object.assign(serverStatus, { leaving: true });
   assert.equal(await plansRestart(new Host(), pause, stopByAgent), false);
 });
+
+for (const [what, measure, isKept] of [
+  ["are empty", async () => 0, false],
+  ["have rows", async () => 8192, true],
+  ["cannot be read", () => Promise.reject(new Error("I/O error")), true],
+  ["are not measured in time", () => new Promise<number>(() => {}), true],
+] as const) {
+  test(`a stopped service ${isKept ? "is awaited for 30 s" : "is replaced"} if its unlogged tables ${what}`, async () => {
+    const host = new Host();
+    host.unloggedBytes = measure;
+    const { inPlace } = await host.startPrimaryAgent();
+    inPlace.serverStopping();
+    assert.equal(await host.clock.finish(inPlace.keepToken(host.cluster.first, shutdownLsn)), isKept);
+    assert.equal(inPlace.waitMs() > 0, isKept);
+    await host.clock.advance(30_000);
+    assert.equal(inPlace.waitMs(), 0);
+    assert.equal(await host.claim(), isKept);
+  });
+}
 
 test("the leader is asked to wait for a requested restart until its timeout, 30 s at a time", async () => {
   const host = new Host(["a"]);

@@ -10,7 +10,7 @@ import { fakeMember, primaryView } from "../../http/fake-view.js";
 type Case = Partial<Record<"a" | "b" | "c", Partial<MemberView>>> & {
   readonly update?: object;
   readonly config?: object;
-  readonly unloggedBytes?: number;
+  readonly unloggedWarning?: string;
   readonly refused?: readonly string[];
 };
 
@@ -30,7 +30,7 @@ async function attempts(given: Case): Promise<string[]> {
     async call(command: string, { plan }: { plan: RestartPlan }) {
       if (given.refused?.includes(command)) throw new Error("refused");
       if (command === "startOperation") plans.push(plan);
-      return given.unloggedBytes ?? 0;
+      return given.unloggedWarning ?? null;
     },
   } as unknown as UpdateMonitorOptions);
   for (; nowMs < 600_000; nowMs += 3000) {
@@ -63,7 +63,7 @@ const cases: ReadonlyArray<[string, Case, string?]> = [
     "to c",
   ],
   ["avoids a standby that has yet to restart", { b: { replacedPrograms: ["PostgreSQL"] } }, "to c"],
-  ["keeps its unlogged data", { unloggedBytes: 8192 }, "in place"],
+  ["keeps its unlogged data", { unloggedWarning: "warning" }, "in place"],
   ["stays in its site", { a: elsewhere }, "in place"],
   ["restarts in place if no switchover is safe", { refused: ["preflight"] }, "in place"],
   [
@@ -75,7 +75,7 @@ const cases: ReadonlyArray<[string, Case, string?]> = [
   ["only reports an update of pg_replica", { update: { programs: ["pg_replica"] } }],
   ["only reports an update of a library", { update: { programs: ["system"], files: ["libssl.so.3"] } }],
   ["keeps running if it would not start again", { refused: ["preflight", "previewRestart"] }],
-  ["restarts in place if its unlogged data cannot be measured", { refused: ["unloggedBytes"] }, "in place"],
+  ["restarts in place if its unlogged data cannot be measured", { refused: ["unloggedWarning"] }, "in place"],
   ["restarts in place if a standby is down", { c: { state: "unreachable" } }, "in place"],
   [
     "restarts in place if a node is down in maintenance",

@@ -38,7 +38,10 @@ test("a pause does not restart the promotion of a node that is still in recovery
 
 test("the leader reports that it waits for a requested restart", () => {
   const gossip = heard({ 1: { role: "stopped", restartWaitMs: 20_000 } });
-  assert.equal(decide(shutDownWithPermit(), { ...silent, gossip }), "waiting for a to restart");
+  assert.equal(
+    decide(shutDownWithPermit(), { ...silent, gossip }),
+    'waiting for a to restart; to replace it now, run "pg_replica failover"',
+  );
 });
 
 test("the leader reports a primary that has shut down only if no failover will follow", () => {

@@ -102,6 +102,21 @@ test("low space causes no switchover to an equally full node, while paused, or w
   assert.deepEqual([reserveOf(0, 64), reserveOf(64, 16), reserveOf(64, 1024)], [0, 64, 1024]);
 });
 
+test("low space causes no switchover that would lose a slot or unarchived WAL", () => {
+  const cluster = steadyCluster();
+  const wal = { freeBytes: 10 * megabyte, reserveBytes: 64 * megabyte, fillBytesPerSecond: 0 };
+  const roomy = { state: "streaming", token: cluster.first, walRoomBytes: 900 * megabyte } as const;
+  const reason = (reported: Parameters<typeof heardFrom>[0]) =>
+    why({ wal, successors: () => successorsOf(cluster.state, 1, heardFrom(reported), now) });
+  const refusal = /free space, or accept that loss with "pg_replica failover --candidate b"$/;
+  const foreignSlots = [{ name: "cdc", kind: "logical", isIdle: true }] as const;
+  assert.match(reason({ 2: { ...roomy, lacksRetainedWal: true } }), refusal);
+  assert.match(reason({ 2: { ...roomy, facts: { losesSlots: true } } }), refusal);
+  assert.match(reason({ 1: { foreignSlots }, 2: roomy }), refusal);
+  assert.match(reason({ 1: { foreignSlots }, 2: { ...roomy, foreignSlots } }), /b has more$/);
+  assert.match(reason({ 2: { ...roomy, lacksRetainedWal: true }, 3: roomy }), /c has more$/);
+});
+
 test("low space causes no switchover to a node with another collation version", () => {
   const cluster = steadyCluster();
   const reported = (version: string, walRoomBytes: number) =>
