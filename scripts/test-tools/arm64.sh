@@ -40,5 +40,7 @@ fi
 say "building the extension for ARM64" >&2
 git ls-files -z --cached --others --exclude-standard extension | xargs -0 cp --parents -t "$work"
 make -s -j"$(nproc)" -C "$work/extension" PG_CONFIG="$programs/pg_config" with_llvm=no CC=aarch64-linux-gnu-gcc \
-  PG_CPPFLAGS="-I. -idirafter $root/usr/include -idirafter $root/usr/include/aarch64-linux-gnu" SCRIPTS_built= install >&2
+  PG_CPPFLAGS="-I. -idirafter $root/usr/include -idirafter $root/usr/include/aarch64-linux-gnu" LDFLAGS= SCRIPTS_built= install >&2
+# The library starts no agent without these files, although the tests supply their own.
+make -s PG_CONFIG="$programs/pg_config" install-agent >&2
 echo "$programs/pg_config"
