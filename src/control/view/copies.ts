@@ -1,5 +1,6 @@
 /** How many copies a commit has when it is acknowledged. `list`, `doctor`, the page and the metrics all report this. */
 
+import { inOtherSites } from "../state/policy.js";
 import { whyNotElectable } from "../state/queries.js";
 import type { MemberView, NodeView } from "./node-view.js";
 import { healthyPrimary } from "./progress.js";
@@ -49,9 +50,13 @@ export function whySetIsIncomplete(view: NodeView, among: readonly string[]): st
   const { members, syncSet, awaitsQuorumMode } = view;
   if (view.standbyCluster !== undefined) return null;
   if (awaitsQuorumMode || syncSet?.isChanging) return "the synchronous set is changing";
+  // A second-site rule can leave out the standbys of the primary's own site.
+  const isAwaited = (member: MemberView) =>
+    view.policies?.quorum?.second_site === undefined || inOtherSites(member, healthyPrimary(view));
   const outside = among
     .flatMap((name) => members.findLast((member) => member.name === name) ?? [])
     .filter(({ role, tags, maintenance }) => role === "standby" && !tags.nosync && !tags.nofailover && !maintenance)
+    .filter(isAwaited)
     .find(({ id }) => syncSet?.members.includes(id) === false);
   return outside === undefined ? null : `${outside.name} is not in the synchronous set`;
 }
