@@ -117,7 +117,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
     /^src\/(cli\/inspect|control\/(diagnosis|view)|postgres\/checks)\/|readiness/,
     "interfaces/doctor interfaces/surfaces chaos/doctor security/planted-secrets manual/procedures",
   ],
-  [/^src\/cli\/patroni\//, "manual/patroni-migration"],
+  [/^src\/cli\/(patroni\/|setup\/patroni)/, "setup/from-patroni manual/patroni-migration"],
   [/^src\/cli\/demo\//, "interfaces/demo"],
   [/^src\/cli\/leave\//, "setup/leave"],
   [/^src\/cli\/(setup|copy)\//, "setup/setup manual/tutorial manual/procedures setup packaging/installation"],

@@ -1,7 +1,14 @@
 /** Deletes pg_replica's files from directories in which the operator may keep others, such as a password file. */
 import { rmdirSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
-import { configDirectory, logNote, nodeEnvironmentFile, recordFile, witnessEnvironmentFile } from "../setup/layout.js";
+import {
+  configDirectory,
+  inheritedEnvironmentFile,
+  logNote,
+  nodeEnvironmentFile,
+  recordFile,
+  witnessEnvironmentFile,
+} from "../setup/layout.js";
 
 /** Deletes `files` in order, with their unfinished replacements, and then the directory if nothing else is in it. */
 export function deleteOwnFiles(directory: string, files: readonly string[]): void {
@@ -21,5 +28,10 @@ export function removeIfEmpty(directory: string): void {
 
 /** The environment file goes last, because it keeps `setup` from starting anew on a machine that has half left. */
 export function deleteSetupFiles(isWitness: boolean, directory = configDirectory): void {
-  deleteOwnFiles(directory, [logNote, recordFile, isWitness ? witnessEnvironmentFile : nodeEnvironmentFile]);
+  deleteOwnFiles(directory, [
+    logNote,
+    inheritedEnvironmentFile,
+    recordFile,
+    isWitness ? witnessEnvironmentFile : nodeEnvironmentFile,
+  ]);
 }

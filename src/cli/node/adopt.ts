@@ -233,7 +233,7 @@ async function newHbaLines(file: string, lines: readonly string[]): Promise<stri
 }
 
 /** @throws CliError if the server cannot become a member */
-async function planAdoption(
+export async function planAdoption(
   flags: NodeFlags,
   bindir: string,
   bootstrap: boolean,

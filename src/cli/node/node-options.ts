@@ -41,6 +41,8 @@ export interface NodeFlags {
   readonly tlsCaFile?: string;
   readonly set: Readonly<Record<string, string>>;
   readonly superuser?: string;
+  /** A login to the running server that is adopted, if `advertiseDsn` lacks the password. */
+  readonly superuserDsn?: string | undefined;
   readonly auth?: string;
   readonly pwfile?: string;
   readonly initdb?: InitdbChoices | undefined;

@@ -34,7 +34,7 @@ export async function addReplicationRole(flags: NodeFlags, dsns: readonly string
   if (statements.length === 0) return;
   const options = { application_name: "pg_replica init", plainMajor: dataMajor(flags.pgdata) ?? 0 };
   const problems: string[] = [];
-  for (const dsn of dsns) {
+  for (const dsn of flags.superuserDsn ? [flags.superuserDsn] : dsns) {
     try {
       await withConnection(dsn, options, async (client) => {
         await client.query(["BEGIN", ...statements, "COMMIT"].join("; "));

@@ -60,7 +60,7 @@ export function quorumRules(
   return { ...(acks > 1 && { acks }), ...(isStrict && { strict: true }) };
 }
 
-function canConfirm(parameters: Readonly<Record<string, unknown>>): boolean {
+export function canConfirm(parameters: Readonly<Record<string, unknown>>): boolean {
   const tags = String(parameters["pg_replica.tags"] ?? "").split(", ");
   const isDelayed = Number.parseFloat(String(parameters.recovery_min_apply_delay)) > 0;
   return !isDelayed && !tags.some((tag) => /^(nosync|nofailover|failover_priority=0|replicatefrom=.*)$/.test(tag));

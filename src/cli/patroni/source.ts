@@ -65,10 +65,21 @@ export class Entry {
   }
 }
 
-/** Reads YAML as Patroni does: version 1.1, in which the last of two equal keys wins. @throws CliError */
+/** @throws CliError */
 export function parseSource(file: string, bytes: Uint8Array): Entry {
-  const invalid = (cause: string, hint = 'Specify patroni.yml or the output of "patronictl show-config".') =>
-    new CliError("bad-config", `could not import "${file}": ${cause}`, hint);
+  const root = new Entry(file, parseYaml(file, bytes));
+  if (typicalKeys.some((key) => root.at(key).exists)) return root;
+  const hint = 'Specify patroni.yml or the output of "patronictl show-config".';
+  throw invalidFile(file, "it is not a Patroni configuration", hint);
+}
+
+function invalidFile(file: string, cause: string, hint: string): CliError {
+  return new CliError("bad-config", `could not import "${file}": ${cause}`, hint);
+}
+
+/** Reads YAML as Patroni does: version 1.1, in which the last of two equal keys wins. @throws CliError */
+export function parseYaml(file: string, bytes: Uint8Array): unknown {
+  const invalid = (cause: string, hint: string) => invalidFile(file, cause, hint);
   const text = decodeText(bytes);
   if (text === null) throw invalid("the file is not valid UTF-8", "Convert it, for example with iconv.");
   const lineCounter = new LineCounter();
@@ -90,16 +101,12 @@ export function parseSource(file: string, bytes: Uint8Array): Entry {
       else scalar.value = source.replaceAll("_", "");
     },
   });
-  let value: unknown;
   try {
     // The round trip rejects an alias that refers to its own parent.
-    value = JSON.parse(JSON.stringify(document.toJS()));
+    return JSON.parse(JSON.stringify(document.toJS()));
   } catch {
     throw invalid("an alias is undefined, invalid or expands too often", 'Quote values that begin with "*".');
   }
-  const root = new Entry(file, value);
-  if (!typicalKeys.some((key) => root.at(key).exists)) throw invalid("it is not a Patroni configuration");
-  return root;
 }
 
 const typicalKeys = [

@@ -51,7 +51,7 @@ const core: Examples = {
   "config rollback": ["operating/parameters.md", "pg_replica config rollback 3"],
   "config check": ["operating/monitoring.md#readiness-checks", "pg_replica config check -D /srv/pgdata"],
   "config import-patroni": [
-    "setup/migration.md#1-convert-the-configuration",
+    "setup/migration.md#moving-by-hand",
     "patronictl show-config | pg_replica config import-patroni - patroni.yml > cluster.yml",
   ],
   setup: ["setup/install.md", "pg_replica setup --name orders", "pg_replica setup --join TOKEN"],

@@ -109,7 +109,15 @@ function addSetup(program: Command, terminal: Terminal): void {
     .option("--no-token", "do not create and print a join token for the next nodes")
     .optionsGroup("Options for an existing database:")
     .option("--adopt [cluster]", "take over a Debian cluster such as 15/main, or the stopped server in -D")
-    .option("--replace-certificate", "with --adopt: replace the server's own TLS certificate and client CA")
+    .addOption(
+      new Option("--from-patroni [file]", "take over the running Patroni node; the file chooses among several")
+        .argParser(absolutePath)
+        .conflicts(["adopt", "follow", "witness", "restore", "pgdata", "waldir", "nodeId"]),
+    )
+    .option(
+      "--replace-certificate",
+      "with --adopt or --from-patroni: replace the server's own TLS certificate and client CA",
+    )
     .optionsGroup("Options for your own certificates:")
     .option("--tls-ca-file <file>", "your CA's certificate and its chain up to the root (default: create a CA)")
     .option("--tls-ca-key-file <file>", "your CA's private key, to issue and renew node certificates with")

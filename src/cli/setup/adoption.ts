@@ -28,7 +28,7 @@ export type AdoptionFlags = Pick<SetupFlags, "port" | "replaceCertificate">;
 
 /** Returns the plan with the existing server's directories. */
 export async function findAdoptedServer(draft: Plan, flags: SetupFlags): Promise<Plan> {
-  const plan = { ...draft, ...findServer(flags) };
+  const plan = { ...draft, ...findServer(flags), ...flags.move };
   await requireAdoptable(plan);
   return plan;
 }
@@ -71,7 +71,7 @@ function findServer({ adopt, pgdata }: SetupFlags): Pick<Plan, "pgdata" | "confi
   );
 }
 
-async function requireAdoptable({ pgdata, bindir, role, debianCluster }: Plan): Promise<void> {
+async function requireAdoptable({ pgdata, bindir, role, debianCluster, patroni }: Plan): Promise<void> {
   const refuse = (cause: string, hint: string) =>
     new CliError("not-adoptable", `cannot adopt "${pgdata}": ${cause}`, hint);
   if (!holdsServer(pgdata)) throw refuse("it is not a data directory", "Check -D.");
@@ -91,7 +91,7 @@ async function requireAdoptable({ pgdata, bindir, role, debianCluster }: Plan): 
   if (role === "standby" && !existsSync(join(pgdata, "standby.signal"))) {
     throw refuse("it is not a standby", "Omit --adopt to clone the primary into a new directory.");
   }
-  if (debianCluster === undefined && isServerRunning(pgdata)) {
+  if (debianCluster === undefined && patroni === undefined && isServerRunning(pgdata)) {
     throw refuse("its server is running", "Stop the server and disable its service first.");
   }
 }

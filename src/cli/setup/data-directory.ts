@@ -40,6 +40,7 @@ export interface DataSource {
   readonly restore?: object | null;
   /** For a first node that adopts a database; see `NodeFlags`. */
   readonly hasNoFormerClients?: boolean;
+  readonly superuserDsn?: string;
 }
 
 export async function createDataDirectory(plan: Plan, source: DataSource, terminal: Terminal): Promise<void> {
@@ -56,8 +57,8 @@ export async function createDataDirectory(plan: Plan, source: DataSource, termin
 }
 
 async function adopt(plan: Plan, cluster: ClusterFacts, source: DataSource, terminal: Terminal): Promise<void> {
-  const { hasNoFormerClients = false } = source;
-  await runInit({ ...nodeFlags(plan, cluster, await obsoleteLists(plan)), hasNoFormerClients }, terminal);
+  const { hasNoFormerClients = false, superuserDsn } = source;
+  await runInit({ ...nodeFlags(plan, cluster, await obsoleteLists(plan)), hasNoFormerClients, superuserDsn }, terminal);
 }
 
 /** Works in a subdirectory, so that a second attempt never has to delete anything but its own unfinished files. */

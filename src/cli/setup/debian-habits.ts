@@ -95,7 +95,7 @@ export function disconnectUnits(): void {
   }
 }
 
-function writeDropIn(name: string, text: string): void {
+export function writeDropIn(name: string, text: string): void {
   const path = `${unitDirectory}/${name}`;
   mkdirSync(dirname(path), { recursive: true });
   replaceFileDurably(path, text, 0o644);

@@ -1,5 +1,6 @@
 import type { InitdbChoices } from "../node/initdb-options.js";
 import type { Peer } from "../node/peers.js";
+import type { Plan } from "./layout.js";
 
 export interface SetupFlags {
   readonly join?: string;
@@ -9,6 +10,10 @@ export interface SetupFlags {
   readonly witness?: boolean;
   /** A Debian cluster such as "15/main", or true for the only one or for `pgdata`. */
   readonly adopt?: string | true;
+  /** Patroni's configuration file, or true for the only Patroni that is running. */
+  readonly fromPatroni?: string | true;
+  /** Not an option: what `withPatroni` adds to the plan. */
+  readonly move?: Pick<Plan, "patroni" | "configFile" | "superuser">;
   readonly proxies?: boolean;
   readonly restore?: boolean;
   readonly fromRepository?: boolean;

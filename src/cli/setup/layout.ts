@@ -1,12 +1,15 @@
-/** What `setup` records in /etc/pg_replica. These files belong to root and contain no secrets. */
+/** What `setup` records in /etc/pg_replica. These files belong to root. */
 import * as v from "valibot";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { CliError } from "../errors.js";
+import { takeoverSchema } from "../patroni/takeover.js";
 
 export const configDirectory = "/etc/pg_replica";
 export const recordFile = `${configDirectory}/setup.json`;
 export const nodeEnvironmentFile = `${configDirectory}/node.env`;
 export const witnessEnvironmentFile = `${configDirectory}/witness.env`;
+/** The variables of Patroni's unit, which may be secret. */
+export const inheritedEnvironmentFile = `${configDirectory}/patroni.env`;
 /** Says where the log is, for those who look in /var/log/postgresql. */
 export const logNote = `${configDirectory}/log.txt`;
 export const witnessDirectory = "/var/lib/pg_replica-witness";
@@ -29,12 +32,16 @@ const planSchema = v.object({
   bindir: v.string(),
   configFile: v.optional(v.string()),
   adopt: v.boolean(),
-  /** By default, `serverUser`. Only a container chooses another. */
+  /** By default, `serverUser`. Only a container or Patroni chooses another. */
   superuser: v.optional(v.string()),
   /** True if the database comes from a backup repository. */
   restored: v.exactOptional(v.boolean()),
   /** The Debian cluster that is adopted or that has to give up the port, as in "15/main". */
   debianCluster: v.optional(v.string()),
+  /** The Patroni node that is taken over, until that is complete. */
+  patroni: v.optional(takeoverSchema),
+  /** The members that were still Patroni's at the last run. */
+  unmoved: v.optional(v.array(v.string())),
   /** The cluster's name, until it has been set. */
   name: v.optional(v.string()),
   set: v.record(v.string(), v.string()),

@@ -97,7 +97,9 @@ async function planNode(flags: SetupFlags, token: TokenContents | null, saved: P
   if (saved === null) requireNoOtherNode();
   const tokenId = token === null ? saved?.tokenId : joinTokenId(sha256(token.secret));
   const startsStandbyCluster = token === null ? saved?.role === "follower" : flags.follow !== undefined;
-  const role = startsStandbyCluster ? "follower" : roleOf(flags, tokenId !== undefined);
+  // Such a node can be checked with --dry-run before there is a token.
+  const isPatroniStandby = flags.move?.patroni?.self.isPrimary === false;
+  const role = startsStandbyCluster ? "follower" : roleOf(flags, tokenId !== undefined || isPatroniStandby);
   const draft: Plan = {
     role,
     nodeId: flags.nodeId ?? defaultNodeId(),
@@ -117,6 +119,7 @@ async function planNode(flags: SetupFlags, token: TokenContents | null, saved: P
     memorySizing: flags.memorySizing,
     tokenId,
     isCreated: false,
+    ...flags.move,
   };
   if (draft.adopt) refuseInitdbOptions(draft.initdb, "an adopted database keeps its own");
   else if (draft.restored) refuseInitdbOptions(draft.initdb, "a restored database keeps its own");
@@ -128,7 +131,7 @@ async function planNode(flags: SetupFlags, token: TokenContents | null, saved: P
     throw new CliError("bad-usage", "a standby cluster cannot begin with --adopt or --witness", startOverHint);
   if (!draft.adopt && !isResumed) requireNewDirectory(draft);
   const plan = draft.adopt ? await planAdoption(draft, flags) : { ...draft, debianCluster: displacedCluster(draft) };
-  await requireFreePorts(plan);
+  await requireFreePorts(plan, plan.patroni ? [plan.port, plan.patroni.httpPort] : []);
   if (role === "first" || startsStandbyCluster) await refuseFormerMember(plan.raftPort);
   return plan;
 }

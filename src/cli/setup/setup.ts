@@ -38,6 +38,15 @@ import { configDirectory, type Plan, readPlan, savePlan } from "./layout.js";
 import { conditionOf, describeCondition, readLocalNode } from "./local-node.js";
 import { updateManualNode } from "./manual-node.js";
 import { findAwaitedNodes, withOwnEntry } from "./moved-peers.js";
+import {
+  completeMove,
+  confirmFirstStart,
+  describeMove,
+  describeUnmoved,
+  runMoveStep,
+  takeOver,
+  withPatroni,
+} from "./patroni-move.js";
 import { isFinal, makePlan } from "./plan.js";
 import { loadSetupRestore } from "./restore.js";
 import { printResult, type SetupResult } from "./result.js";
@@ -74,7 +83,7 @@ async function setUp(given: SetupFlags, terminal: Terminal): Promise<SetupResult
   await lockMachine();
   for (const feature of cliFeatures.parts) await feature.beforeSetup?.(given);
   const saved = readPlan();
-  const flags = withOwnEntry(given, saved);
+  const flags = await withPatroni(withOwnEntry(given, saved), token, saved);
   const manual = saved === null ? await updateManualNode(flags, token, terminal) : null;
   if (manual !== null) return manual;
   const plan = await makePlan(flags, token, saved);
@@ -93,13 +102,14 @@ async function setUp(given: SetupFlags, terminal: Terminal): Promise<SetupResult
 
   if (plan.isCreated) return { ...(await repeatSetup(run)), ignored: await findIgnoredOptions(run) };
   terminal.print(await describePlan(plan, needsCredentials ? credentialSource(run) : "kept", run.service));
+  if (plan.patroni) terminal.print(describeMove(plan.patroni));
+  if (plan.patroni?.isPaused === false) await runMoveStep(run, plan.patroni, "check");
   if (restore !== null) await runAsServerUser({ kind: "previewRestore", plan, restore });
   // A setting that the server rejects must not cost a token.
   if (flags.dryRun === true || (token !== null && flags.set !== undefined))
     await runAsServerUser({ kind: "check", plan, own: run.own, token: needsCredentials ? token : null });
   if (flags.dryRun === true) return finishDryRun(run, true);
-  await createNode(run, needsCredentials);
-  return launch(run, true);
+  return launch({ ...run, plan: await createNode(run, needsCredentials) }, true);
 }
 
 async function repeatSetup(run: Run): Promise<SetupResult> {
@@ -110,6 +120,7 @@ async function repeatSetup(run: Run): Promise<SetupResult> {
     await takeUpstreamCredentials(run, token);
     return { changed: true, node };
   }
+  if (run.plan.patroni) await confirmFirstStart(run, run.plan.patroni);
   const { plan, changed } = await updateNode(isFromUpstream ? { ...run, token: null } : run);
   return flags.dryRun === true
     ? finishDryRun(run, changed)
@@ -124,8 +135,11 @@ async function finishDryRun({ flags, plan, terminal }: Run, changed: boolean): P
 
 async function launch(run: Run, changed: boolean): Promise<SetupResult> {
   const { flags, plan, service, terminal } = run;
+  // Patroni's clients are waiting.
+  if (plan.patroni) await startService(run);
   await connectDebianTools(plan, service, terminal);
-  await startNode(run);
+  await startService(run);
+  terminal.note(`waiting for node "${plan.nodeId}" (to see its log, run "${service.logCommand}")`);
   const awaited = flags.peers ? await findAwaitedNodes(flags.peers, () => readOwnView(plan)) : [];
   if (awaited.length > 0) {
     const next = `Run the same command on ${awaited.join(" and ")}, unless you have already. Then run "pg_replica doctor".`;
@@ -133,7 +147,7 @@ async function launch(run: Run, changed: boolean): Promise<SetupResult> {
     return { changed, node: plan.nodeId };
   }
   await waitForNode(run);
-  return finish(run, changed);
+  return plan.patroni ? finish({ ...run, plan: await completeMove(run, plan.patroni) }, true) : finish(run, changed);
 }
 
 /** An abstract socket, which the kernel releases however this process ends. */
@@ -157,14 +171,16 @@ function isCredentialChange({ plan, own, token }: Run, saved: Plan): boolean {
   throw new CliError("bad-usage", "these options need new credentials from the cluster", "Add --join with a token.");
 }
 
-function credentialSource({ token, own }: Run): string {
+function credentialSource({ token, own, plan }: Run): string {
   if (token !== null) return `from ${token.addresses.join(" or ")}`;
+  if (plan.role === "standby") return "from the cluster";
   if (own.cert !== null) return "your certificate, and new passwords";
   return own.ca === null ? "a new CA, certificate and passwords" : "your CA, and a new certificate and passwords";
 }
 
-async function createNode(run: Run, needsCredentials: boolean) {
-  const { flags, plan, restore, own, token, service, terminal } = run;
+/** Returns the plan as it goes on. */
+async function createNode(run: Run, needsCredentials: boolean): Promise<Plan> {
+  const { flags, plan, own, token, service, terminal } = run;
   if (service.isActive()) {
     throw new CliError(
       "running",
@@ -178,7 +194,14 @@ async function createNode(run: Run, needsCredentials: boolean) {
   await takeCertificate(run);
   mkdirSync(configDirectory, { recursive: true });
   savePlan(plan);
+  const prepared = plan.patroni ? await takeOver(run, plan.patroni) : await prepareData(run);
+  writeEnvironmentFile(plan, await readClusterFacts());
+  if (plan.debianCluster && !plan.patroni) stopDebianCluster(plan.debianCluster);
+  savePlan({ ...prepared, isCreated: true });
+  return prepared;
+}
 
+async function prepareData({ flags, plan, restore, terminal }: Run): Promise<Plan> {
   if (!plan.adopt) createServerDirectory(plan.pgdata, 0o700, serverAccount());
   if (plan.waldir !== undefined) createServerDirectory(plan.waldir, 0o700, serverAccount());
   if (plan.role !== "witness") {
@@ -194,16 +217,13 @@ async function createNode(run: Run, needsCredentials: boolean) {
       restore,
     });
   }
-  writeEnvironmentFile(plan, await readClusterFacts());
-  if (plan.debianCluster) stopDebianCluster(plan.debianCluster);
-  savePlan({ ...plan, isCreated: true });
+  return plan;
 }
 
-async function startNode({ plan, service, terminal }: Run): Promise<void> {
+async function startService({ plan, service }: Run): Promise<void> {
   if (plan.role !== "witness" && !existsSync(socketDirectory))
     createServerDirectory(socketDirectory, 0o2775, serverAccount());
   await service.start();
-  terminal.note(`waiting for node "${plan.nodeId}" (to see its log, run "${service.logCommand}")`);
 }
 
 async function waitForNode({ flags, plan, service }: Run): Promise<void> {
@@ -281,7 +301,9 @@ async function finish({ flags, plan, service, terminal }: Run, changed: boolean)
     },
   );
   const view = await readView(agent);
-  const uses = nodesForFailover - view.members.length;
+  const unmoved = (plan.unmoved ?? []).filter((name) => !view.members.some((member) => member.name === name));
+  if (plan.unmoved && unmoved.length === 0) savePlan({ ...plan, name: undefined, unmoved: undefined });
+  const uses = Math.max(nodesForFailover - view.members.length, unmoved.length);
   terminal.print(`\n${service.instructions}\n\n${describeAccess(view)}`);
   const isFirst = plan.role === "first" || plan.role === "follower";
   // Scripts read the token from the text of any run, but a run that reports "changed: false" must not create one.
@@ -289,6 +311,7 @@ async function finish({ flags, plan, service, terminal }: Run, changed: boolean)
   // A token would cancel a waiting rotation.
   const needsToken = uses > 0 && isFirst && wantsToken && activeOperation(view) === undefined;
   const token = needsToken ? await agent.call("createToken", { uses, ttl: tokenLifetimeSeconds }) : null;
-  if (uses > 0) terminal.print(`\n${describeMissingNodes(uses, token, flags.proxies)}`);
+  if (unmoved.length > 0) terminal.print(`\n${describeUnmoved(unmoved, uses - unmoved.length, token, flags)}`);
+  else if (uses > 0) terminal.print(`\n${describeMissingNodes(uses, token, flags.proxies)}`);
   return { changed: changes.includes(true), node: plan.nodeId, token, hasErrors };
 }

@@ -19,6 +19,8 @@ import { CliError, describeError, exitCodeOf, exitCodes, hintOf } from "../error
 import { initdbArguments } from "../node/initdb-options.js";
 import { serverMajor, walSegmentBytes } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
+import type { PatroniProcess } from "../patroni/process.js";
+import { type Survey, surveyPatroni } from "../patroni/survey.js";
 import { prefixToBecome } from "../privileges/root.js";
 import { ownProgram } from "../run.js";
 import { type AdoptionFlags, describeChangedSettings, readAdoptedSettings } from "./adoption.js";
@@ -33,6 +35,7 @@ import { type CredentialsPlan, type Plan, serverUser } from "./layout.js";
 import { readLocalNode } from "./local-node.js";
 import { type Edits, editNode } from "./node-edits.js";
 import { type CertificateUpdate, updateCertificate } from "./own-certificate.js";
+import { type MoveStep, performMoveStep } from "./patroni-steps.js";
 import { loadSetupRestore } from "./restore.js";
 
 interface CredentialSources {
@@ -49,12 +52,15 @@ type NodeStep = { readonly plan: Plan } & (
   | ({ readonly kind: "data" } & DataSource)
   | { readonly kind: "previewRestore"; readonly restore: object }
   | { readonly kind: "edit"; readonly edits: Edits; readonly isRemoved: boolean }
+  | ({ readonly kind: "move" } & MoveStep)
   | { readonly kind: "copy" }
   | { readonly kind: "restoredConfig" }
 );
 
 /** A step that only reads the node's configuration. */
-type Question = { readonly plan: Plan } & (
+type Question = PlanQuestion | { readonly kind: "patroni"; readonly process: PatroniProcess };
+
+type PlanQuestion = { readonly plan: Plan } & (
   | { readonly kind: "adoptedSettings"; readonly flags: AdoptionFlags }
   | { readonly kind: "changedSettings" }
 );
@@ -62,6 +68,7 @@ type Question = { readonly plan: Plan } & (
 interface Answers {
   readonly adoptedSettings: Pick<Plan, "port" | "set">;
   readonly changedSettings: string[];
+  readonly patroni: Survey;
 }
 
 interface Failure {
@@ -139,6 +146,7 @@ export async function serveStep<T>(
 }
 
 async function performStep(step: Step | Question, terminal: Terminal): Promise<unknown> {
+  if (step.kind === "patroni") return surveyPatroni(step.process);
   if (step.kind === "adoptedSettings") return readAdoptedSettings(step.plan, step.flags);
   if (step.kind === "changedSettings") return describeChangedSettings(step.plan);
   if (step.kind === "credentials") {
@@ -153,7 +161,9 @@ async function performStep(step: Step | Question, terminal: Terminal): Promise<u
   if (step.kind === "debian") return writeDebianFiles(plan, step.advice, terminal);
   if (step.kind === "previewRestore") return (await loadSetupRestore())?.previewRestore(plan, step.restore, terminal);
   if (step.kind === "restoredConfig") return (await loadSetupRestore())?.applyRestoredConfig(plan, terminal);
-  await createDataDirectory(plan, step, terminal);
+  if (step.kind === "move") await performMoveStep(step, terminal);
+  else await createDataDirectory(plan, step, terminal);
+  if (step.kind === "move" && step.phase !== "adopt") return undefined;
   if (plan.debianCluster !== undefined)
     setStartMode(join(debianConfigRoot, plan.debianCluster), plan.adopt ? "disabled" : "manual");
   return undefined;

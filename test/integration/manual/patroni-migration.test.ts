@@ -1,4 +1,4 @@
-// Migrates a running Patroni cluster with etcd by executing the commands in docs/setup/migration.md.
+// Migrates a running Patroni cluster with etcd as "Moving by hand" in docs/setup/migration.md describes.
 // @postgres installed
 import "../../support/features.js";
 import assert from "node:assert/strict";
@@ -18,6 +18,16 @@ import { waitFor } from "../../harness/wait.js";
 import { debianProgram } from "../../support/debian-programs.js";
 
 const page = readFileSync("docs/setup/migration.md", "utf8");
+const steps = {
+  convert: /^## Moving by hand.*?```sh\n(.*?)\n```/ms.exec(page)?.[1] ?? assert.fail("the page has no conversion"),
+  pause: "patronictl -c a.yml pause --wait",
+  stopPatroni: "systemctl disable --now patroni",
+  init: "pg_replica init OPTIONS --yes\npg_ctl stop -m fast\nsystemctl enable --now pg_replica",
+  join: "pg_ctl stop -m fast\npg_replica join OPTIONS --from 10.0.0.1 --wait 1min --yes\nsystemctl enable --now pg_replica",
+  apply: "pg_replica config apply cluster.yml --yes",
+  dropSlots: `psql -c "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name IN ('a', 'b', 'c')"`,
+  check: "pg_replica doctor\npg_replica switchover --yes",
+};
 const timeoutMs = 120_000;
 const pollMs = 250;
 
@@ -62,10 +72,9 @@ class Host {
     return "";
   }
 
-  /** Runs the commands of a numbered step, with its placeholders replaced. */
-  async step(number: number, replacements: Readonly<Record<string, string>> = {}): Promise<string> {
-    let [, block] = new RegExp(`^### ${number}\\..*?\`\`\`sh\n(.*?)\n\`\`\``, "ms").exec(page) ?? [];
-    assert(block !== undefined, `the page has no step ${number}`);
+  /** Runs the commands of a step, with its placeholders replaced. */
+  async step(name: keyof typeof steps, replacements: Readonly<Record<string, string>> = {}): Promise<string> {
+    let block = steps[name];
     for (const [from, to] of Object.entries(replacements)) block = block.replace(from, to);
     let output = "";
     for (const command of block.split("\n")) output += await this.run(command);
@@ -156,7 +165,7 @@ async function checkMigration(t: TestContext, { synchronousMode, hasSlotsOnStand
   const originalInodes = inodes();
 
   await primary.run(`umask 077; echo '*:*:*:replicator:${patroni.config(primary.name).password}' > .pgpass`);
-  const report = await primary.step(1);
+  const report = await primary.step("convert");
   assert.match(report, /etcd3: not needed/);
   const peers = hosts.map(({ name, raftPort }) => `${name}=127.0.0.1:${raftPort}`).join(",");
   const printedOptions = ({ name }: Host) => new RegExp(`join on ${name}:\n(.*)`).exec(report)?.[1] ?? "";
@@ -164,24 +173,24 @@ async function checkMigration(t: TestContext, { synchronousMode, hasSlotsOnStand
     OPTIONS: `${printedOptions(host)} --peers ${peers} --raft-port ${host.raftPort} --set pg_replica.listen_addresses=127.0.0.1`,
     "10.0.0.1": `127.0.0.1:${primary.raftPort}`,
   });
-  await primary.step(2);
+  await primary.step("pause");
   const init = `pg_replica init ${placeholders(primary).OPTIONS}`;
   const preview = await primary.run(`${init} --dry-run >&2`);
   assert.match(preview, /warning: Patroni is still connected/);
   assert.doesNotMatch(preview, /not checked/);
-  for (const host of hosts) await host.step(3);
+  for (const host of hosts) await host.step("stopPatroni");
   await primary.value("INSERT INTO kept VALUES (0)");
-  await primary.step(4, placeholders(primary));
+  await primary.step("init", placeholders(primary));
   for (const host of standbys) {
     await host.run(`cp -p ${primary.pgdata}.secret $PGDATA.secret`);
-    await host.step(5, placeholders(host));
+    await host.step("join", placeholders(host));
     await host.waitUntilStreaming();
     await primary.value("INSERT INTO kept VALUES (0)");
   }
-  await primary.step(6);
+  await primary.step("apply");
   for (const host of [primary, ...standbys])
-    await host.step(7, { "'a', 'b', 'c'": hosts.map(({ name }) => `'${name}'`).join() });
-  await primary.step(8);
+    await host.step("dropSlots", { "'a', 'b', 'c'": hosts.map(({ name }) => `'${name}'`).join() });
+  await primary.step("check");
   await primary.waitUntilStreaming();
 
   await waitFor("quorum mode", async () => (await primary.view()).synchronous === "quorum", timeoutMs, pollMs);
