@@ -19,6 +19,8 @@ export interface RejoinIntent {
   readonly copyNeedsTurn?: boolean;
   /** True if the source is suspect or the facts about it are unknown, so that a fallback to a re-clone must be postponed. */
   readonly copyNeedsChecks?: boolean;
+  /** True if the WAL that this rejoin discards is known to hold no acknowledged commit. */
+  readonly walMayExpire?: boolean;
   /** The argument of `reinit --source`. */
   readonly cloneSource?: string;
   /** The other data nodes in this node's site, which a re-clone prefers. */

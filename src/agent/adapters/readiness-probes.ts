@@ -13,6 +13,7 @@ import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkPeerLogin } from "../../postgres/client/peer-login.js";
 import { checkWayBack } from "../../postgres/cluster-config/way-back.js";
 import type { LocalServer } from "../../postgres/types.js";
+import { checkDivergedWal } from "../../postgres/wal/diverged-wal.js";
 import { certificateEndMs, describeExpiry, type TlsFiles } from "../../transport/credentials.js";
 import { parseCertificates } from "../../transport/pki.js";
 import type { ReadinessProbes } from "../environment.js";
@@ -47,6 +48,7 @@ export function createProbes(
       const setting = (name: string) => values.get(`pg_replica.${name}`) ?? "";
       const own = [...checkIdentity(config(), setting), ...(await checkCredentials(config(), setting))];
       const shares = await checkShares();
+      const lostWal = await checkDivergedWal(config().stateDir).catch((error: unknown) => [skipped("loss", error)]);
       const isServerUp = () =>
         server.inspect("SELECT").then(
           () => true,
@@ -58,7 +60,7 @@ export function createProbes(
         skipped("settings", error),
       ]);
       return {
-        findings: [...found, ...advice],
+        findings: [...found, ...advice, ...lostWal],
         hbaText,
         hasPriorityTag: /failover_priority/i.test(setting("tags")),
       };

@@ -1,4 +1,4 @@
-/** Keeps a former primary's lost WAL before the loss is reported, and removes such copies when they exceed their limits. */
+/** Keeps a former primary's lost WAL before the loss is reported, and removes the copies that may expire. */
 
 import { describeError } from "../../control/errors.js";
 import type { LossClaim } from "../../control/failover/lineage/loss.js";
@@ -24,11 +24,14 @@ export async function keepLostWal(
   options: DivergedWalOptions,
   rejoinUnder: Token,
   { timeline, fromLsn }: LossClaim,
+  mayExpire: boolean,
 ): Promise<void> {
-  const what = await options.server.divergedWal?.keep({ token: formatToken(rejoinUnder), timeline, fromLsn }).then(
-    (kept) => kept && describeKeptWal(fromLsn, kept),
-    (error: unknown) => describeKeptWal(fromLsn, unableBecause(error)),
-  );
+  const what = await options.server.divergedWal
+    ?.keep({ token: formatToken(rejoinUnder), timeline, fromLsn, mayExpire })
+    .then(
+      (kept) => kept && describeKeptWal(fromLsn, kept),
+      (error: unknown) => describeKeptWal(fromLsn, unableBecause(error)),
+    );
   if (what) await warnAndRecord(options, what, { kind: "keptWal", node: options.selfName, fromLsn });
 }
 

@@ -5,7 +5,7 @@
 
 import { describeError } from "../../control/errors.js";
 import type { RepairCause } from "../../control/failover/decisions.js";
-import type { LossClaim } from "../../control/failover/lineage/loss.js";
+import { discardsNoCommits, type LossClaim } from "../../control/failover/lineage/loss.js";
 import {
   checksBeforeRejoin,
   isRequested,
@@ -17,9 +17,10 @@ import {
 } from "../../control/failover/rejoin-checks.js";
 import type { CommandBody } from "../../control/state/entries.js";
 import type { Member } from "../../control/state/member.js";
+import { promotionOf } from "../../control/state/queries.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
-import { formatToken, tokensEqual } from "../../control/values/token.js";
+import { formatToken, newerToken, tokensEqual } from "../../control/values/token.js";
 import type { RejoinNote } from "../../postgres/prepare/index.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { isFullDisk } from "../../storage/index.js";
@@ -102,6 +103,7 @@ export class Rejoiner {
     await unlessUrgent(this.reportLoss(action.loss ?? null, action.token));
     if (action.cause !== undefined) await unlessUrgent(Promise.resolve(this.#options.noteRepair?.(action.cause)));
     if (action.method !== "restart" && !isRetry(input)) await unlessUrgent(this.#reportLostDelay(action.token, source));
+    const walMayExpire = await unlessUrgent(this.#discardsNoCommits(action.token));
 
     // Nothing may be awaited from here until `isStarting` is set.
     if (isSuperseded(this.#input(action))) return;
@@ -113,6 +115,7 @@ export class Rejoiner {
     const terms = {
       ...(isRequested(input) && { isRequested: true }),
       ...(this.isRecloneAsked && this.recloneSource !== undefined && { cloneSource: this.recloneSource }),
+      ...(walMayExpire && { walMayExpire }),
       ...(isUnchecked && !isCleared && { copyNeedsChecks: true }),
       ...(isUnchecked && !this.recloneGuard.isTurnFree(source) && { copyNeedsTurn: true }),
     };
@@ -160,6 +163,13 @@ export class Rejoiner {
         return isTurn;
       }
     }
+  }
+
+  async #discardsNoCommits(target: Token): Promise<boolean> {
+    const { server, record, serverMonitor, state } = this.#options;
+    const relaxed = (await server.relaxedToken?.()) ?? null;
+    const own = newerToken(newerToken(serverMonitor.last?.markerToken ?? null, record.pointedAt), record.promotedUnder);
+    return discardsNoCommits(state(), target, own, relaxed);
   }
 
   async #reportLostDelay(token: Token, source: string): Promise<void> {
@@ -210,7 +220,11 @@ export class Rejoiner {
     // Nor does the WAL tell the commits that were exempt from quorum mode from those that were never acknowledged.
     const mayBeExempt = counted !== 0 && tokensEqual((await server.relaxedToken?.()) ?? null, lost);
     const transactions = isIncomplete || mayBeExempt ? null : counted;
-    if (rejoinUnder && !isEmpty && transactions !== 0) await keepLostWal(this.#options, rejoinUnder, claim);
+    if (rejoinUnder && !isEmpty && transactions !== 0) {
+      // Without the quorum guarantee, the commits that were just counted overrule the election's estimate.
+      const isPromised = promotionOf(this.#options.state(), lost)?.promised === true;
+      await keepLostWal(this.#options, rejoinUnder, claim, isPromised && (await this.#discardsNoCommits(rejoinUnder)));
+    }
     await this.#options.propose({ type: "loss", token, lost, node, fromLsn, endLsn, transactions });
   }
 

@@ -32,7 +32,10 @@ export interface ShutdownOptions extends NodeContext {
   readonly postmaster: Pick<Postmaster, "stop" | "waitForShutdownCheckpoint" | "endBackends" | "shutdownProgress">;
 }
 
-export type RecloneTerms = Pick<RejoinIntent, "cloneSource" | "isRequested" | "copyNeedsTurn" | "copyNeedsChecks">;
+export type RecloneTerms = Pick<
+  RejoinIntent,
+  "cloneSource" | "isRequested" | "copyNeedsTurn" | "copyNeedsChecks" | "walMayExpire"
+>;
 
 /**
  * How long a switchover's shutdown checkpoint may go without progress. After that, the leader may have stopped waiting.

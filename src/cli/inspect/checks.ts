@@ -84,7 +84,10 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "setup/security.md#the-replication-role",
     "The other servers' ports are open, and replication and rewind logins work.",
   ],
-  loss: ["operating/rejoin.md#lost-commits", "No failover in the last day is known or suspected to have lost commits."],
+  loss: [
+    "operating/rejoin.md#lost-commits",
+    "No failover in the last day is known or suspected to have lost commits, and the node keeps no WAL of lost commits.",
+  ],
   memory: ["reference/server-configuration.md#memory", "`shared_buffers` fits into the node's memory."],
   node: ["operating/troubleshooting.md#a-node-does-not-start", "The node is up, and streams if it is a standby."],
   operation: ["operating/operations.md#failures", "The newest operation has not failed or stopped advancing."],

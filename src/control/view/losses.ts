@@ -47,7 +47,7 @@ function tenureLoss(state: ControlState, tenure: Promotion): Report | undefined 
   }
   if (loss.exact) {
     const entry = state.history.find((event) => event.kind === "loss" && isLater(event) && event.loss?.bytes === bytes);
-    const advice = "Copy that WAL before it expires, and read it with pg_waldump.";
+    const advice = "Read that WAL with pg_waldump.";
     return entry && { node, transactions, atMs: entry.atMs, text: entry.text, advice };
   }
   const [successor, ...later] = state.promotions.filter(isLater);
@@ -71,7 +71,7 @@ function forcedPromotions({ history }: ControlState): Report[] {
     .map(({ atMs, text }) => ({ node: "upstream", transactions: null, atMs, text, advice }));
 }
 
-function mayHaveLostCommits({ promised, hasOpened }: Promotion, { bytes, transactions, exact }: Loss): boolean {
+export function mayHaveLostCommits({ promised, hasOpened }: Promotion, { bytes, transactions, exact }: Loss): boolean {
   if (promised === true || transactions === 0) return false;
   if (exact && transactions === null) return true;
   // A promotion that was abandoned before it opened counts only if WAL is known to be missing.

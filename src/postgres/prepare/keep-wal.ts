@@ -11,15 +11,20 @@ import { DivergedWal, writtenSegments } from "../wal/diverged-wal.js";
 import { readHistory, withoutUnreached } from "../wal/timeline-history.js";
 import { releaseLeftovers } from "./archive.js";
 import { findDivergence } from "./divergence.js";
+import { PrepareError } from "./errors.js";
 import type { Rejoin } from "./rejoin.js";
 import { readSourceWal, type Source } from "./source.js";
 import type { PrepareOptions } from "./types.js";
 
-/** Only logs a failure. Does not read pg_control, which may be the reason for the rejoin. */
+/**
+ * Does not read pg_control, which may be the reason for the rejoin.
+ * @throws PrepareError to postpone an automatic rejoin that would destroy the only copy of acknowledged commits
+ */
 export async function keepDivergedWal(rejoin: Rejoin, intent: RejoinIntent, source: Source): Promise<void> {
   const data = [rejoin.pgdata, rejoin.staging].find((directory) => existsSync(join(directory, "pg_wal")));
   // The operator has chosen to discard what a restore leaves behind, and the archive has it.
   if (!rejoin.isIntact() || data === undefined || intent.hold !== undefined) return;
+  const mayExpire = intent.walMayExpire === true;
   try {
     const directory = join(data, "pg_wal");
     const timeline = (await writtenSegments(directory)).reduce((last, { name }) => Math.max(last, timelineOf(name)), 1);
@@ -28,10 +33,18 @@ export async function keepDivergedWal(rejoin: Rejoin, intent: RejoinIntent, sour
     const divergence = findDivergence(own, theirs, intent.sharedTimeline ?? timeline);
     if (divergence === null) return;
     const fromLsn = formatLsn(divergence);
-    const kept = await new DivergedWal(rejoin.stateDir).keep(directory, { token: intent.token, timeline, fromLsn });
+    const kept = await new DivergedWal(rejoin.stateDir).keep(directory, {
+      token: intent.token,
+      timeline,
+      fromLsn,
+      mayExpire,
+    });
     if (kept !== null) rejoin.info(`this node ${describeKeptWal(fromLsn, kept)}`);
   } catch (error) {
-    rejoin.options.log("warning", `could not keep the WAL that this rejoin discards: ${describeError(error)}`);
+    const failure = `could not keep the WAL that this rejoin discards: ${describeError(error)}`;
+    if (mayExpire || intent.isRequested) return rejoin.options.log("warning", failure);
+    const advice = `That WAL may hold acknowledged commits, so this node keeps its data and tries again. To give those commits up, run "pg_replica reinit ${intent.node ?? "NODE"}"`;
+    throw new PrepareError("PREPARE_SOURCE_NOT_READY", `${failure}. ${advice}`, { cause: error });
   }
 }
 

@@ -1,10 +1,10 @@
 /** The space that a re-clone gains by replacing a node's data. */
 import { join } from "node:path";
-import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
 import { Deadline } from "../deadline.js";
 import { ownEntries } from "../directory/entries.js";
 import { type Layout, surveyLayout } from "../directory/layout.js";
 import { dataMajor } from "../formats/versions.js";
+import { expiringCopies } from "../wal/diverged-wal.js";
 import { Room } from "./room.js";
 import { dataDirectoriesOf } from "./spaces.js";
 
@@ -21,8 +21,7 @@ export function replacedByReclone({ pgdata, stateDir }: NodeDirectories, layout:
     ...ownEntries.map((name) => join(pgdata, name)),
     ...(layout.walDirectory === null ? [] : [layout.walDirectory]),
     ...dataDirectoriesOf(layout),
-    // The diverged WAL counts too, because it is removed if the re-clone runs out of space.
-    join(stateDir, divergedWalDirectory),
+    ...expiringCopies(stateDir),
   ];
 }
 

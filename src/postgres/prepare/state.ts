@@ -34,6 +34,7 @@ const intentSchema = v.object({
   isRequested: v.exactOptional(v.boolean()),
   copyNeedsTurn: v.exactOptional(v.boolean()),
   copyNeedsChecks: v.exactOptional(v.boolean()),
+  walMayExpire: v.exactOptional(v.boolean()),
   cloneSource: v.exactOptional(v.string()),
   node: v.exactOptional(v.string()),
   clusterId: v.exactOptional(v.string()),

@@ -1,9 +1,14 @@
-/** Keeps a copy of the WAL that a rejoin discards, so that an operator can find out what was lost. */
+/**
+ * Keeps a copy of the WAL that a rejoin discards. A copy that may hold acknowledged commits is made whole, and only an operator
+ * removes it. Any other is subject to limits. Hard links would not do, because PostgreSQL and pg_rewind overwrite segments in place.
+ */
 
+import { constants, existsSync, readdirSync, statSync } from "node:fs";
 import { chmod, copyFile, mkdir, open, readdir, rename, stat, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
 import type { KeptWal } from "../../control/state/history-texts.js";
+import { type Finding, warning } from "../../control/values/findings.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import { removeTree } from "../../storage/deletion.js";
@@ -19,8 +24,11 @@ export interface Divergence {
   /** The node's own timeline. */
   readonly timeline: number;
   readonly fromLsn: Lsn;
+  /** True if this WAL is known to hold no acknowledged commit. */
+  readonly mayExpire: boolean;
 }
 
+/** These apply to the copies that may expire. Other copies only leave `reserveBytes` free when they are made. */
 export interface DivergedWalLimits {
   /** For all copies together. */
   readonly maxBytes: number;
@@ -42,6 +50,9 @@ const defaultLimits: DivergedWalLimits = {
 };
 
 const unfinishedSuffix = ".tmp";
+const expiringSuffix = ".expiring";
+
+const isExpendable = (name: string) => name.endsWith(expiringSuffix) || name.endsWith(unfinishedSuffix);
 
 export interface Segment {
   readonly name: string;
@@ -55,6 +66,8 @@ export class DivergedWal {
   #shortSinceMs: number | null = null;
   #wasEmpty = false;
   #hasKept = false;
+  /** The last call of `keep`. A caller can stop waiting for one, and call again. */
+  #keeping: Promise<unknown> = Promise.resolve();
 
   constructor(stateDir: string, limits: Partial<DivergedWalLimits> = {}) {
     this.#root = join(stateDir, divergedWalDirectory);
@@ -62,19 +75,26 @@ export class DivergedWal {
   }
 
   /**
-   * Copies the segments from the point of divergence on, as far as the limits allow. Can be interrupted and repeated.
+   * Copies the segments from the point of divergence on. Can be interrupted and repeated.
    * @returns null if there is no such WAL
-   * @throws if not even one segment could be kept
+   * @throws if not all segments could be kept, or not even one of WAL that may expire
    */
-  async keep(walDirectory: string, { token, timeline, fromLsn }: Divergence): Promise<KeptWal | null> {
+  keep(walDirectory: string, divergence: Divergence): Promise<KeptWal | null> {
+    const kept = this.#keeping.then(() => this.#keep(walDirectory, divergence));
+    this.#keeping = kept.catch(() => undefined);
+    return kept;
+  }
+
+  async #keep(walDirectory: string, { token, timeline, fromLsn, mayExpire }: Divergence): Promise<KeptWal | null> {
     const segments = (await writtenSegments(walDirectory)).filter(
       ({ name, startLsn, bytes }) => timelineOf(name) <= timeline && startLsn + BigInt(bytes) > parseLsn(fromLsn),
     );
     const [first] = segments;
     if (first === undefined) return null;
     this.#hasKept = true;
-    const path = join(this.#root, `${token}-${timelineName(timeline)}-${fromLsn.replace("/", "_")}`);
-    if (!(await this.#copies()).some((copy) => copy.path === path)) await this.#copy(walDirectory, segments, path);
+    const lasting = join(this.#root, `${token}-${timelineName(timeline)}-${fromLsn.replace("/", "_")}`);
+    const path = mayExpire && !existsSync(lasting) ? lasting + expiringSuffix : lasting;
+    if (!existsSync(path)) await this.#copy(walDirectory, segments, path, mayExpire);
     const kept = await readdir(path);
     return {
       path,
@@ -82,28 +102,23 @@ export class DivergedWal {
     };
   }
 
-  async #copy(walDirectory: string, segments: readonly Segment[], path: string): Promise<void> {
-    const { maxBytes, reserveBytes, copyMs } = this.#limits;
+  async #copy(walDirectory: string, segments: readonly Segment[], path: string, mayExpire: boolean): Promise<void> {
     await mkdir(this.#root, { recursive: true, mode: 0o700 });
     for (const name of await readdir(this.#root))
       if (name.endsWith(unfinishedSuffix)) await removeTree(join(this.#root, name), "own");
-    const segmentBytes = segments[0]?.bytes ?? 0;
-    const roomBytes = Math.min(maxBytes, ((await this.#freeBytes()) - reserveBytes) / 2);
-    const fitting = segments.slice(0, Math.max(0, Math.floor(roomBytes / segmentBytes)));
-    if (fitting.length === 0) throw new Error(`the volume of "${this.#root}" has too little free space`);
-    await this.prune(fitting.length * segmentBytes);
+    const fitting = mayExpire ? await this.#makeRoomForSome(segments) : await this.#makeRoomForAll(segments);
     const unfinished = path + unfinishedSuffix;
     await mkdir(unfinished, { mode: 0o700 });
     try {
       const copy = async (name: string) => {
-        await copyFile(join(walDirectory, name), join(unfinished, name));
+        await copyFile(join(walDirectory, name), join(unfinished, name), constants.COPYFILE_FICLONE);
         await chmod(join(unfinished, name), 0o600);
         await flush(join(unfinished, name));
       };
-      const untilMs = performance.now() + copyMs;
+      const untilMs = performance.now() + this.#limits.copyMs;
       for (const { name } of fitting) {
         await copy(name);
-        if (performance.now() >= untilMs) break;
+        if (mayExpire && performance.now() >= untilMs) break;
       }
       const history = `${segments.at(-1)?.name.slice(0, 8)}.history`;
       if ((await readdir(walDirectory)).includes(history)) await copy(history);
@@ -116,12 +131,30 @@ export class DivergedWal {
     }
   }
 
+  async #makeRoomForSome(segments: readonly Segment[]): Promise<readonly Segment[]> {
+    const { maxBytes, reserveBytes } = this.#limits;
+    const segmentBytes = segments[0]?.bytes ?? 0;
+    const roomBytes = Math.min(maxBytes, ((await this.#freeBytes()) - reserveBytes) / 2);
+    const fitting = segments.slice(0, Math.max(0, Math.floor(roomBytes / segmentBytes)));
+    if (fitting.length === 0) throw new Error(`the volume of "${this.#root}" has too little free space`);
+    await this.prune(fitting.length * segmentBytes);
+    return fitting;
+  }
+
+  async #makeRoomForAll(segments: readonly Segment[]): Promise<readonly Segment[]> {
+    const neededBytes = segments.reduce((sum, { bytes }) => sum + bytes, this.#limits.reserveBytes);
+    if ((await this.#freeBytes()) < neededBytes) await this.prune(Number.POSITIVE_INFINITY);
+    const missingMb = Math.ceil((neededBytes - (await this.#freeBytes())) / 2 ** 20);
+    if (missingMb > 0) throw new Error(`the volume of "${this.#root}" needs ${missingMb} MB more free space`);
+    return segments;
+  }
+
   /** False if there is nothing to prune. No other process adds a copy while the server runs. */
   get mayHaveCopies(): boolean {
     return this.#hasKept || !this.#wasEmpty;
   }
 
-  /** Removes the oldest copies until the rest, and `extraBytes` more, are within the limits. Returns their paths. */
+  /** Removes the oldest copies that may expire, until the rest, and `extraBytes` more, are within the limits. Returns their paths. */
   async prune(extraBytes = 0): Promise<string[]> {
     const { maxBytes, maxAgeMs } = this.#limits;
     const copies = await this.#copies();
@@ -138,17 +171,17 @@ export class DivergedWal {
     return removed;
   }
 
-  /** Removes all copies if they are on the same volume as `path`, and otherwise only prunes. Returns their paths. */
+  /** Removes all copies that may expire if they are on the same volume as `path`, and otherwise only prunes. Returns their paths. */
   async makeRoomOn(path: string): Promise<string[]> {
     if ((await this.#copies()).length === 0) return [];
     return this.prune((await stat(path)).dev === (await stat(this.#root)).dev ? Number.POSITIVE_INFINITY : 0);
   }
 
-  /** Oldest first, including unfinished ones. */
+  /** The copies that may expire, oldest first. */
   async #copies(): Promise<Array<{ readonly path: string; readonly bytes: number; readonly atMs: number }>> {
     const copies = [];
     for (const entry of (await absentIsNull(readdir(this.#root, { withFileTypes: true }))) ?? []) {
-      if (!entry.isDirectory()) continue;
+      if (!entry.isDirectory() || !entry.name.endsWith(expiringSuffix)) continue;
       const path = join(this.#root, entry.name);
       const names = ((await absentIsNull(readdir(path))) ?? []).filter(isSegmentName);
       const [directory, segment] = await Promise.all(
@@ -169,6 +202,25 @@ export class DivergedWal {
   async #freeBytes(): Promise<number> {
     return usableBytes(await statfs(this.#root));
   }
+}
+
+/** The copies that are removed if their volume runs out of space. */
+export function expiringCopies(stateDir: string): string[] {
+  const root = join(stateDir, divergedWalDirectory);
+  const names = statSync(root, { throwIfNoEntry: false })?.isDirectory() ? readdirSync(root) : [];
+  return names.filter((name) => name.endsWith(expiringSuffix)).map((name) => join(root, name));
+}
+
+/** Warns of each copy that waits for an operator. */
+export async function checkDivergedWal(stateDir: string): Promise<Finding[]> {
+  const root = join(stateDir, divergedWalDirectory);
+  const names = ((await absentIsNull(readdir(root))) ?? []).filter((name) => !isExpendable(name));
+  return names.sort().map((name) => {
+    const path = join(root, name);
+    const problem = `the WAL in "${path}" may hold acknowledged commits that the cluster has lost`;
+    const fix = `Read it with pg_waldump. It is kept until you move it out of the state directory, on that node: mv '${path.replaceAll("'", "'\\''")}' DESTINATION`;
+    return warning("loss", name, problem, fix);
+  });
 }
 
 /** The segments that hold WAL, in its order. */

@@ -3,14 +3,14 @@
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { runTool } from "../../harness/installation.js";
 import { asynchronous, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
-import { succeed } from "../../support/commands.js";
+import { pgReplica, succeed } from "../../support/commands.js";
 import { freezeReceivers } from "../../support/freeze.js";
 import { deadlineMs, roles } from "../../support/slots.js";
 
@@ -51,6 +51,9 @@ scenario(
     await cluster.waitForHealthy(deadlineMs);
     assert.match(commitsIn(cluster, path, timeline, lsn), commit);
 
+    const doctor = async () => (await pgReplica(cluster, successor.name, "doctor", "--format", "json")).out;
+    assert.ok((await doctor()).includes(`mv '${path}'`), await doctor());
+
     const backup = join(cluster.directory, "backup");
     const source = ["-d", cluster.nodeConnectionString(primary), "-D", backup, "-X", "none", "-c", "fast", "--no-sync"];
     await runTool("pg_basebackup", source);
@@ -58,6 +61,9 @@ scenario(
       ["", "pgsql_tmp.diverged"].map((name) => existsSync(join(backup, "pg_replica", name))),
       [true, false],
     );
+
+    rmSync(path, { recursive: true });
+    assert.doesNotMatch(await doctor(), /may hold acknowledged commits/);
   },
 );
 
@@ -70,3 +76,29 @@ scenario("a standby keeps its diverged WAL too, and logs where", async (cluster)
   const [, path = ""] = /keeps its WAL past \S+ in "(.*)"/.exec(await log()) ?? [];
   assert.ok(readdirSync(path).some((name) => name.length === 24 && Number.parseInt(name.slice(0, 8), 16) > timeline));
 });
+
+scenario(
+  "a node that cannot keep its diverged WAL keeps its data, until the command in its log is run",
+  async (cluster) => {
+    const { primary, other } = await roles(cluster);
+    const [{ pgdata = "" } = {}] = await ask<{ pgdata: string }>(
+      cluster,
+      other,
+      "SELECT current_setting('data_directory') AS pgdata",
+    );
+    const obstacle = join(pgdata, "pg_replica", "pgsql_tmp.diverged");
+    rmSync(obstacle, { recursive: true, force: true });
+    writeFileSync(obstacle, "");
+    const log = await watchLog(cluster, other);
+    await ask(cluster, other, "SELECT pg_promote(false)");
+    const advice = `To give those commits up, run "pg_replica reinit ${other}"`;
+    await waitFor("the refusal", async () => (await log()).includes(advice) || "not yet", deadlineMs);
+    assert.doesNotMatch(await log(), /ready to start as a standby/);
+
+    const reinit = async () => (await pgReplica(cluster, primary, "reinit", other, "--yes")).code === 0 || "not yet";
+    await waitFor("the node to accept reinit", reinit, deadlineMs);
+    await waitFor("the re-clone", async () => /ready to start as a standby/.test(await log()) || "not yet", deadlineMs);
+    await cluster.waitForHealthy(deadlineMs);
+    rmSync(obstacle);
+  },
+);

@@ -11,7 +11,8 @@ import type { Lsn } from "../../values/lsn.js";
 import { compareLsn, lsnDifference } from "../../values/lsn.js";
 import type { Token } from "../../values/token.js";
 import { compareTokens, formatToken, tokensEqual } from "../../values/token.js";
-import { type Branch, divergencePoint } from "./lineage.js";
+import { mayHaveLostCommits } from "../../view/losses.js";
+import { type Branch, chainOf, divergencePoint } from "./lineage.js";
 
 /** What a replaced primary reports about the end of its WAL before it follows or rejoins. */
 export interface LossClaim {
@@ -69,6 +70,32 @@ export function claimLoss(state: ControlState, target: Token, self: NodeId, bran
   const fromLsn = divergence.lsn;
   const endLsn = compareLsn(replayLsn, fromLsn) < 0 ? fromLsn : replayLsn;
   return { token: divergence.token, lost, fromLsn, endLsn, timeline };
+}
+
+/**
+ * Whether the WAL that a node discards in order to follow `target` is known to hold no acknowledged commit. That is so if
+ * no failover since the two histories parted has lost one.
+ * @param own the newest promotion that the node has followed or held
+ * @param relaxed the promotion under which this node acknowledged commits that were exempt from quorum mode
+ */
+export function discardsNoCommits(
+  state: ControlState,
+  target: Token,
+  own: Token | null,
+  relaxed: Token | null,
+): boolean {
+  if (own === null || compareTokens(own, target) >= 0) return false;
+  const continued = chainOf(state, target).tokens;
+  const shared = chainOf(state, own).tokens.find((token) => continued.some((other) => tokensEqual(token, other)));
+  if (shared === undefined || promotionOf(state, shared) === undefined) return false;
+  const ended = state.promotions.filter(
+    ({ token }) => compareTokens(token, shared) >= 0 && compareTokens(token, target) < 0,
+  );
+  return ended.every((tenure) => {
+    if (tenure.loss === undefined) return tenure.hasOpened !== true;
+    if (tokensEqual(tenure.token, relaxed)) return tenure.loss.transactions === 0;
+    return !mayHaveLostCommits(tenure, tenure.loss);
+  });
 }
 
 /** Applies the old primary's report of its loss, once per tenure. */

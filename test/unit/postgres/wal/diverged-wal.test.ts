@@ -1,16 +1,22 @@
 import "../../../support/features.js";
 import assert from "node:assert/strict";
+import { execSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { endianness, tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { segmentName } from "../../../../src/postgres/formats/wal-chain.js";
 import { prepare } from "../../../../src/postgres/prepare/prepare.js";
-import { DivergedWal, type DivergedWalLimits } from "../../../../src/postgres/wal/diverged-wal.js";
+import {
+  checkDivergedWal,
+  DivergedWal,
+  type DivergedWalLimits,
+  expiringCopies,
+} from "../../../../src/postgres/wal/diverged-wal.js";
 
 const size = 1 << 20;
 const segment = (number: number) => segmentName(2, BigInt(number), BigInt(size));
-const divergence = { token: "5.11", timeline: 2, fromLsn: "0/300128" };
+const divergence = { token: "5.11", timeline: 2, fromLsn: "0/300128", mayExpire: true };
 
 /** Segments 2 to 5 hold WAL, and 6 is a recycled file. */
 function node(context: TestContext, limits: Partial<DivergedWalLimits> = {}) {
@@ -63,6 +69,36 @@ test("an interrupted copy is replaced, and a finished one survives a repetition 
   assert.deepEqual([existsSync(`${path}.tmp`), existsSync(join(path, segment(3)))], [false, true]);
 });
 
+test("WAL that may hold acknowledged commits is copied whole, and outlasts age, size and a full volume", async (context) => {
+  const { directory, wal, store } = node(context, { maxBytes: size, copyMs: 0 });
+  const { path = "", isComplete } = (await store.keep(wal, { ...divergence, mayExpire: false })) ?? {};
+  assert.deepEqual([readdirSync(path).length, isComplete], [4, true]);
+  utimesSync(path, 0, 0);
+  const full = new DivergedWal(directory, { reserveBytes: Number.MAX_SAFE_INTEGER });
+  assert.deepEqual([await full.prune(), await full.makeRoomOn(wal), expiringCopies(directory)], [[], [], []]);
+  assert.equal((await store.keep(wal, divergence))?.path, path);
+});
+
+test("if such WAL does not fit, the copies that may expire give way, and no part of it passes for the whole", async (context) => {
+  const { directory, wal, keep } = node(context);
+  const { path } = await keep("4.7");
+  const full = new DivergedWal(directory, { reserveBytes: 2 ** 52 });
+  await assert.rejects(full.keep(wal, { ...divergence, mayExpire: false }), /needs \d+ MB more free space/);
+  assert.deepEqual(readdirSync(join(path, "..")), []);
+});
+
+test("doctor warns of such WAL until the command that it gives has run", async (context) => {
+  const { directory, wal, store, keep } = node(context);
+  await keep("4.7");
+  assert.deepEqual(await checkDivergedWal(directory), []);
+  const lasting = { ...divergence, mayExpire: false };
+  await Promise.all([store.keep(wal, lasting), store.keep(wal, lasting)]);
+  const [finding, ...others] = await checkDivergedWal(directory);
+  assert.deepEqual([finding?.check, others], ["loss", []]);
+  execSync(/mv '.*/.exec(finding?.fix ?? "")?.[0] ?? "false", { cwd: directory });
+  assert.deepEqual([await checkDivergedWal(directory), expiringCopies(directory).length], [[], 1]);
+});
+
 test("a new copy displaces the oldest at the size limit, and copies expire", async (context) => {
   const { store, keep } = node(context, { maxBytes: 6 * size });
   const age = (path: string, days: number) => utimesSync(path, 0, Date.now() / 1000 - days * 86_400);
@@ -97,7 +133,7 @@ test("copies outlast a shortage of space until other WAL has had time to go", as
   assert.deepEqual(await full.prune(), [path]);
 });
 
-test("a rejoin that runs out of space deletes all diverged WAL copies on its volume", async (context) => {
+test("a rejoin that runs out of space deletes the copies on its volume that may expire", async (context) => {
   const { wal, store, keep } = node(context);
   const { path } = await keep();
   assert.deepEqual([await store.prune(), await store.makeRoomOn(wal)], [[], [path]]);

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { historyRow } from "../../../../../src/agent/commands/history-row.js";
 import { decideLeader } from "../../../../../src/control/failover/leader.js";
+import { discardsNoCommits } from "../../../../../src/control/failover/lineage/loss.js";
 import { decideNode } from "../../../../../src/control/failover/node.js";
 import type { CommandBody } from "../../../../../src/control/state/entries.js";
 import { describeKeptWal, type KeptWal } from "../../../../../src/control/state/history-texts.js";
@@ -268,4 +269,23 @@ test("the loss of a removed primary keeps its name, and does not advise starting
   const [loss] = lossViews({ ...cluster.state, members: cluster.state.members.filter(({ id }) => id !== 1) }, 0);
   assert.equal(loss?.node, "a");
   assert.match(loss?.advice ?? "", /has been removed/);
+});
+
+test("discarded WAL may expire only if no failover since the histories parted can have lost a commit", () => {
+  const failedOver = (cluster: Cluster & { first: Token }, change: { allowDataLoss?: boolean } = {}) => {
+    cluster.begin(change);
+    const token = cluster.state.current as Token;
+    const loss = { bytes: 0, transactions: null, exact: false };
+    cluster.apply({ type: "promote", token, node: 2, parent: cluster.first, lsn: "0/200", loss, text: "" });
+    return (own: Token | null = cluster.first, relaxed: Token | null = null) =>
+      discardsNoCommits(cluster.state, token, own, relaxed);
+  };
+  assert.equal(failedOver(steadyCluster())(), false);
+  assert.equal(failedOver(quorumCluster(), { allowDataLoss: true })(), false);
+  const cluster = quorumCluster();
+  const mayExpire = failedOver(cluster);
+  assert.equal(mayExpire(), true);
+  assert.equal(mayExpire(cluster.first, cluster.first), false, "some commits were exempt");
+  assert.equal(mayExpire(null), false, "the node's history is unknown");
+  assert.equal(mayExpire(cluster.state.current), false, "no failover explains the divergence");
 });
