@@ -41,10 +41,15 @@ import { slowPrePromote } from "./hooks.js";
 import {
   delayedInAsyncMode,
   delayedInQuorumMode,
+  lagAfterPause,
   lagByAge,
+  lagKnownToOneAgent,
   lagOfHungPrimary,
+  lagOfNewPrimary,
   lagWithoutCommits,
   onlyStandbyIsDelayed,
+  powerFailureWithStandbyCutOff,
+  powerFailureWithStandbyDown,
 } from "./lag.js";
 import { failoverAfterRenewal, lateConfirmation, leaderChangeBeforeGrant } from "./leases.js";
 import { modes } from "./modes.js";
@@ -135,6 +140,11 @@ export const scenarios: readonly Scenario[] = [
   electionDuringSharedStall,
   lagWithoutCommits,
   lagByAge,
+  lagOfNewPrimary,
+  lagAfterPause,
+  lagKnownToOneAgent,
+  powerFailureWithStandbyCutOff,
+  powerFailureWithStandbyDown,
   lagOfHungPrimary,
   delayedInAsyncMode,
   delayedInQuorumMode,

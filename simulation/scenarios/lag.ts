@@ -58,6 +58,89 @@ export const lagOfHungPrimary: Scenario = {
   },
 };
 
+/** The primary and the witness lose power, long after the standby was lost in the given way. */
+function powerFailure(name: string, what: string, loseStandby: (script: Script, standby: AgentHost) => void): Scenario {
+  return {
+    name,
+    text: `After a power failure, a standby that ${what} is not promoted, and the last primary is chosen when it returns.`,
+    knobs: { witnesses: 1, maximumLagTimeMs: limitMs },
+    async run(script) {
+      const [primary, standby] = await script.pair();
+      const witness = script.state.members.find(({ kind }) => kind !== "data")?.id ?? 0;
+      await script.sleep(script.leaseMs);
+      loseStandby(script, standby);
+      await script.sleep(4 * limitMs);
+      script.crashMachine(primary.id, never);
+      script.crashMachine(witness, 1000);
+      script.reconnect();
+      if (!standby.alive) script.switchOn(standby.id);
+      await script.sleep(4 * limitMs);
+      script.expect(script.state.phase.kind === "recruit", "no promotion");
+      script.switchOn(primary.id);
+      await script.until("the last primary to be chosen", () => script.cluster.writable === primary);
+    },
+  };
+}
+
+export const powerFailureWithStandbyDown = powerFailure("power-failure-standby-down", "was down", (script, { id }) =>
+  script.crashMachine(id, never),
+);
+
+export const powerFailureWithStandbyCutOff = powerFailure(
+  "power-failure-standby-cut-off",
+  "was cut off",
+  (script, { id }) => {
+    script.cutAgents(id);
+    script.cutReplication(id);
+  },
+);
+
+export const lagKnownToOneAgent: Scenario = {
+  name: "lag-known-to-one-agent",
+  text: "A standby that lacks only recent commits is promoted even if the Raft leader has restarted since the primary was lost.",
+  knobs: { maximumLagTimeMs: limitMs },
+  async run(script) {
+    const primary = await leaveBehind(script, limitMs / 2);
+    const [restarted] = standbysOf(script, primary);
+    script.crashMachine(primary.id, never);
+    script.crashAgent(restarted.id);
+    script.reconnect();
+    await script.lead(restarted.id);
+    script.expect(script.state.phase.kind === "steady", "the restarted agent to lead before the failover");
+    await script.successorOf(primary);
+  },
+};
+
+export const lagOfNewPrimary: Scenario = {
+  name: "lag-of-new-primary",
+  text: "A primary that is lost as soon as it has opened is replaced without an operator.",
+  nodes: 5,
+  knobs: { maximumLagTimeMs: limitMs },
+  async run(script) {
+    const first = await script.steady();
+    await script.sleep(script.leaseMs);
+    const second = await lose(script, first);
+    await script.until("its opening to be recorded", () => script.state.phase.kind === "steady");
+    await lose(script, second);
+  },
+};
+
+export const lagAfterPause: Scenario = {
+  name: "lag-after-pause",
+  text: "A failover that was paused for long promotes a standby that lacks only the primary's last commits.",
+  knobs: { maximumLagTimeMs: limitMs },
+  async run(script) {
+    script.agent((await script.steady()).id).command("pause", {});
+    await script.until("the pause", () => script.state.paused);
+    const primary = await leaveBehind(script, limitMs / 2);
+    script.crashMachine(primary.id, never);
+    script.reconnect();
+    await script.sleep(4 * limitMs);
+    script.agent(standbysOf(script, primary)[0].id).command("resume", {});
+    await script.successorOf(primary);
+  },
+};
+
 function delayedStandby(name: string, quorum: boolean): Scenario {
   return {
     name,

@@ -8,10 +8,56 @@ import {
   strandedPrimary,
   successorReducesSet,
 } from "../scenarios/firewalls.js";
+import {
+  lagAfterPause,
+  lagKnownToOneAgent,
+  powerFailureWithStandbyCutOff,
+  powerFailureWithStandbyDown,
+} from "../scenarios/lag.js";
 import { equallyHungVolumes, hungVolumeOf, refusedProbe } from "../scenarios/volumes.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
 
 export const liveness: readonly Mutant[] = [
+  exposedBy(
+    powerFailureWithStandbyDown,
+    bug(
+      "unknown-lag-passes",
+      "invariant lag-limit-holds",
+      "A standby is promoted if no agent remembers the last primary.",
+      "src/control/failover/election/loss.js",
+      { "whyLagIsUnproven(input, chosen.report)": "null" },
+    ),
+  ),
+  exposedBy(
+    powerFailureWithStandbyCutOff,
+    bug(
+      "old-sighting-counts",
+      "invariant lag-limit-holds",
+      "An agent that was cut off long ago vouches for the lag.",
+      "src/control/failover/sightings.js",
+      { "isUntilOutage: isHeardUntilOutage(input, heard, heardMs)": "isUntilOutage: true" },
+    ),
+  ),
+  exposedBy(
+    lagKnownToOneAgent,
+    bug(
+      "sighting-is-not-shared",
+      "invariant lag-limit-holds",
+      "A leader that has just started waits, although another agent knows the lag.",
+      "src/control/failover/sightings.js",
+      { "input.gossip.get(id)?.gossip.sighting": "undefined" },
+    ),
+  ),
+  exposedBy(
+    lagAfterPause,
+    bug(
+      "pause-forgets-lag",
+      "invariant lag-limit-holds",
+      "A failover that was paused waits, although a majority knows the lag.",
+      "src/control/failover/sightings.js",
+      { "isCovered && isFurthest(one)": "false" },
+    ),
+  ),
   exposedBy(
     hungVolumeOf("data", false),
     bug(

@@ -111,6 +111,7 @@ export class NodeReport {
       { failoverDelayMs: this.#failoverDelayMs() },
       node.inPlace.awaitsPrimary() && { awaitsPrimary: true },
       node.optional.retention.read(({ lacksWal }) => lacksWal) !== false && { lacksRetainedWal: true },
+      node.leader.gossip(),
       node.walBound.gossip(),
       node.lastCommit.gossip(),
       node.reconciler.walTaker.gossip(),

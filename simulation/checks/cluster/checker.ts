@@ -22,6 +22,7 @@ import { BackupChecks } from "./backups.js";
 import { CrashChecks } from "./crashes.js";
 import { CredentialChecks } from "./credentials.js";
 import { GenerationChecks } from "./generations.js";
+import { LagChecks } from "./lag.js";
 import { OperationChecks } from "./operations.js";
 import { RetentionChecks } from "./retention.js";
 import { checkCopies } from "./sites.js";
@@ -64,6 +65,7 @@ export class Checker implements ClusterObserver {
   #planned: Token | null = null;
   readonly #pledged = new Map<NodeId, Token>();
   readonly #votes = new VoteChecks();
+  readonly #lag: LagChecks;
   readonly #walLoss: WalLossChecks;
   #firstPrimary = 0;
   acknowledgedSinceHeal = 0;
@@ -71,6 +73,7 @@ export class Checker implements ClusterObserver {
   constructor(cluster: Cluster, pooler: Pooler) {
     this.#cluster = cluster;
     this.crashes = new CrashChecks(cluster);
+    this.#lag = new LagChecks(cluster);
     this.#walLoss = new WalLossChecks(cluster, this.crashes);
     this.backups = new BackupChecks(cluster);
     this.generations = new GenerationChecks(cluster);
@@ -125,6 +128,7 @@ export class Checker implements ClusterObserver {
     this.generations.requireCurrent(server, "acknowledges a write");
     checkCopies(this.#cluster, server, at);
     this.swaps.acknowledged(server, at);
+    this.#lag.acknowledged(server, at);
     const told: Observed = { branch: server.branch, at, what: "write" };
     if (this.#cluster.world.healed) this.acknowledgedSinceHeal++;
     if (this.#cluster.truth.durability.inForce !== null) this.#promise(told, server);
@@ -300,6 +304,7 @@ export class Checker implements ClusterObserver {
     checkSets(state);
     this.#votes.committed(state);
     this.#walLoss.committed(command);
+    this.#lag.committed(command, before);
     this.swaps.committed(before, state);
     this.backups.committed(command, before, state);
     this.operations.committed(command, before, state);

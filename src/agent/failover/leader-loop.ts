@@ -23,8 +23,10 @@ import {
   type Unsynced,
   whyCommitsWait,
 } from "../../control/failover/quorum/set-change.js";
+import { sightingGossip } from "../../control/failover/sightings.js";
 import { failoverDelayOf, type Silence, SilenceClock } from "../../control/failover/silence.js";
 import { reportedProgress } from "../../control/failover/switchover.js";
+import type { Gossip } from "../../control/peers/gossip.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { Command, CommandBody } from "../../control/state/entries.js";
 import type { Member } from "../../control/state/member.js";
@@ -340,6 +342,12 @@ export class LeaderLoop {
   #runAgainIn(ms: number | undefined): void {
     this.#stopTimer?.();
     this.#stopTimer = ms === undefined ? null : this.#options.clock.after(ms, () => this.evaluate());
+  }
+
+  /** What this node knows of the last primary's commits, for whichever node leads the election. */
+  gossip(): Pick<Gossip, "sighting"> {
+    const { driver, gossip, clock } = this.#options;
+    return sightingGossip({ state: driver.state, gossip, outageSinceMs: this.#outage.sinceMs ?? clock.now() });
   }
 
   /** Describes what the leader is waiting for. Empty if there is nothing, and on followers. */

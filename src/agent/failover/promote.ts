@@ -181,6 +181,8 @@ export class Promoter {
       this.#problems.warn(`not opening this server as primary: ${unfit}`);
       return false;
     }
+    // Tell the others now. If this host is lost before its next gossip, the lag of every standby would be unknown.
+    this.#options.sendGossip();
     if (!this.#stillHolds(token) || !(await lease.enableWrites(token))) {
       this.#problems.warn(`the lease of ${formatToken(token)} was lost before the server was opened`);
       return false;

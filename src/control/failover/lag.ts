@@ -5,8 +5,8 @@
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { AgentConfig } from "../config/agent-config.js";
 import { hasSet } from "../durability/rules.js";
-import { ageOfMissing, type CommitHistory, type CommitMark } from "../peers/commit-history.js";
-import { type HeardGossip, writtenUnder } from "../peers/heard.js";
+import { ageOfMissing, type CommitHistory, type CommitMark, type CommitTimes } from "../peers/commit-history.js";
+import { type Heard, type HeardGossip, writtenUnder } from "../peers/heard.js";
 import type { ControlState } from "../state/control-state.js";
 import { isElectable, promotionOf } from "../state/queries.js";
 import { type Finding, warning } from "../values/findings.js";
@@ -40,10 +40,10 @@ export function lagLimits(
 export interface PrimaryEnd {
   /** Its last known commit if `history` is present, and otherwise its last known position. */
   readonly lsn: Lsn | null;
-  readonly history: CommitHistory | undefined;
+  readonly history: CommitTimes | undefined;
 }
 
-interface EndInput {
+export interface EndInput {
   readonly state: ControlState;
   readonly gossip: HeardGossip;
   /** When the primary was found missing, or the present time if it is still there. */
@@ -56,21 +56,32 @@ interface EndInput {
  * @param commits positions up to which it may have committed after its last gossip
  */
 export function primaryEnd(
-  { state: { lastGranted, leaseMs }, gossip, outageSinceMs }: EndInput,
+  input: EndInput,
   positions: ReadonlyArray<Lsn | null> = [],
   commits: ReadonlyArray<Lsn | null> = [],
 ): PrimaryEnd {
-  const heard = lastGranted === null ? undefined : gossip.get(lastGranted.holder);
+  const { lastGranted } = input.state;
+  const heard = lastGranted === null ? undefined : input.gossip.get(lastGranted.holder);
   const written = latest([lastGranted && writtenUnder(lastGranted.token, heard), ...positions, ...commits]);
   const history = heard?.commits;
-  if (history === undefined || written === null || !tokensEqual(history.token, lastGranted?.token ?? null))
+  if (
+    heard === undefined ||
+    history === undefined ||
+    written === null ||
+    !tokensEqual(history.token, lastGranted?.token ?? null)
+  )
     return { lsn: written, history: undefined };
-  // Ignore a commit history that ends long before the outage and that the WAL has passed. No failover takes this long
-  // to begin, so this node may have lost touch with a primary that went on committing.
-  const longestSilenceMs = holderWaitMs(leaseMs) + (heard?.gossip.failoverDelayMs ?? 0);
-  const isOutdated = outageSinceMs - history.heardMs > longestSilenceMs && compareLsn(written, history.writeLsn) > 0;
+  const isOutdated = !isHeardUntilOutage(input, heard, history.heardMs) && compareLsn(written, history.writeLsn) > 0;
   if (isOutdated) return { lsn: written, history: undefined };
   return { lsn: latest([history.marks.at(-1)?.lsn ?? null, ...commits]), history };
+}
+
+/**
+ * False if the primary was last heard of, at `heardMs`, long before the outage. No failover takes this long to begin, so this
+ * node may have lost touch with a primary that went on committing.
+ */
+export function isHeardUntilOutage({ state, outageSinceMs }: EndInput, { gossip }: Heard, heardMs: Millis): boolean {
+  return outageSinceMs - heardMs <= holderWaitMs(state.leaseMs) + (gossip.failoverDelayMs ?? 0);
 }
 
 function latest(positions: ReadonlyArray<Lsn | null>): Lsn | null {
@@ -94,6 +105,7 @@ export interface LagVerdict {
   readonly text: string;
 }
 
+/** Whether a node is known to exceed a limit. `sightings.ts` decides whether it is known not to. */
 export function judgeLag(limits: LagLimits, end: PrimaryEnd, lsn: Lsn): LagVerdict {
   if (end.lsn === null)
     return { tooFar: false, text: "may be behind the old primary, whose last position is not known" };
@@ -104,20 +116,15 @@ export function judgeLag(limits: LagLimits, end: PrimaryEnd, lsn: Lsn): LagVerdi
   const tooFar = (text: string): LagVerdict => ({ tooFar: true, text });
   if (limit >= 0 && bytes > limit)
     return tooFar(`${behind} ${end.lsn}, more than pg_replica.maximum_lag_on_failover (${limit}) allows`);
-  if (limitMs < 0) return { tooFar: false, text: behind };
+  if (limitMs < 0 || end.history === undefined) return { tooFar: false, text: behind };
   const setting = `pg_replica.maximum_lag_time_on_failover (${limitMs / 1000} s)`;
-  const { leastMs, mostMs } = end.history ? ageOfMissing(end.history, lsn) : unknownAge;
+  const { leastMs } = ageOfMissing(end.history, lsn);
   if (leastMs >= limitMs) {
     const age = (leastMs / 1000).toFixed(1);
     return tooFar(`lacks commits that the old primary made in its last ${age} s, more than ${setting} allows`);
   }
-  // If the missing commits may be too old but their age is uncertain, apply the default size limit.
-  if (mostMs > limitMs && limit < 0 && bytes > defaultLagBytes)
-    return tooFar(`${behind} ${end.lsn}, and may lack older commits than ${setting} allows`);
   return { tooFar: false, text: behind };
 }
-
-const unknownAge = { leastMs: 0, mostMs: Number.POSITIVE_INFINITY };
 
 /** The lag that even a standby which keeps up can have. */
 const ordinaryLagMs = 1000;

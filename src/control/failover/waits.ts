@@ -36,14 +36,15 @@ import { quorumPolicy } from "./quorum/sync-set.js";
  */
 const usualFailoverMs: Millis = 5000;
 
-/** Returns null if the election has a result. An operator who has asked for it is told if accepting a loss would end the wait. */
+/** Returns null if the election has a result. If accepting a loss would end the wait, it says so at the lag limit, and to an operator who has asked for the election. */
 export function whyNotElected(input: LeaderInput, recruit: Recruit): string | null {
   const election = elect(input, recruit);
   if (election.ready) return null;
   const isRequested = recruit.reason === "operator" || recruit.target !== null;
   const phase = { ...recruit, allowDataLoss: true };
   const wouldLossHelp = () => elect({ ...input, state: { ...input.state, phase } }, phase).ready;
-  const advice = isRequested && isOverdue(input) && wouldLossHelp() ? howToAcceptLoss(input, recruit.target) : "";
+  const isOperatorNeeded = isRequested || election.isOverLagLimit === true;
+  const advice = isOperatorNeeded && isOverdue(input) && wouldLossHelp() ? howToAcceptLoss(input, recruit.target) : "";
   return `no new primary yet: ${election.why}${advice}`;
 }
 

@@ -15,7 +15,7 @@ export interface CommitMark {
 
 export interface CommitHistory {
   readonly token: Token;
-  /** Oldest first, and never empty. Nothing is known about the start of the first. */
+  /** Oldest first, and never empty. The first has a start only if the node was seen becoming the primary. */
   readonly marks: readonly CommitMark[];
   /** When the primary last reported its commits, and how far it had written. */
   readonly heardMs: Millis;
@@ -24,21 +24,31 @@ export interface CommitHistory {
   readonly workedMs: Millis;
 }
 
+export type CommitTimes = Pick<CommitHistory, "token" | "marks" | "workedMs">;
+
 /** Two marks are merged once their age is this many times their length. A year of commits leaves about 200 marks. */
 const precision = 8;
 
+/** @param previous the node's previous gossip, and the history up to then */
 export function noteCommits(
-  before: CommitHistory | undefined,
+  previous:
+    | { readonly gossip: Gossip; readonly receivedAtMs: Millis; readonly commits?: CommitHistory | undefined }
+    | undefined,
   reported: Gossip,
   atMs: Millis,
 ): CommitHistory | undefined {
+  const before = previous?.commits;
   const { role, token, writeLsn, commitLsn } = reported;
   if (role !== "primary" || token === null || writeLsn === null) return before;
   if (commitLsn === undefined) return undefined;
   const last = before?.marks.at(-1);
   if (before === undefined || last === undefined || !tokensEqual(before.token, token)) {
+    const wasInRecovery =
+      previous?.gossip.role === "promoting" ||
+      (previous?.gossip.role === "standby" && !tokensEqual(previous.gossip.token, token));
     // A history is part of the view, and JSON has no infinity.
-    const marks = [{ lsn: commitLsn, afterMs: Number.MIN_SAFE_INTEGER, byMs: atMs }];
+    const afterMs = wasInRecovery ? previous.receivedAtMs : Number.MIN_SAFE_INTEGER;
+    const marks = [{ lsn: commitLsn, afterMs, byMs: atMs }];
     return { token, marks, heardMs: atMs, writeLsn, workedMs: atMs };
   }
   const isWorking = reported.lease !== null && (reported.unresponsive !== true || writeLsn !== before.writeLsn);
@@ -61,7 +71,7 @@ function thinned(marks: readonly CommitMark[], nowMs: Millis): readonly CommitMa
 }
 
 /** Bounds the age of the oldest commit that a standby at `lsn` lacks. Both are 0 if it has all that were reported. */
-export function ageOfMissing({ marks, workedMs }: CommitHistory, lsn: Lsn): { leastMs: Millis; mostMs: Millis } {
+export function ageOfMissing({ marks, workedMs }: CommitTimes, lsn: Lsn): { leastMs: Millis; mostMs: Millis } {
   const mark = marks.find((mark) => compareLsn(mark.lsn, lsn) > 0);
   return { leastMs: workedMs - (mark?.byMs ?? workedMs), mostMs: workedMs - (mark?.afterMs ?? workedMs) };
 }

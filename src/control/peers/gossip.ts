@@ -103,6 +103,16 @@ const walOfferSchema = s.openObject({
 });
 export type WalOffer = s.Infer<typeof walOfferSchema>;
 
+/** What one agent has heard of the commits of the primary of `token` (`commit-history.ts`). The times are by that agent's clock. */
+const sightingSchema = s.openObject({
+  token: s.token,
+  marks: s.list(s.openObject({ lsn: s.lsn, afterMs: finite, byMs: finite })),
+  workedMs: finite,
+  /** True if the agent heard that primary until shortly before the failover began. */
+  isUntilOutage: v.boolean(),
+});
+export type Sighting = s.Infer<typeof sightingSchema>;
+
 /** A data node's progress with the cluster configuration. */
 const configStatusSchema = s.openObject({
   /** The last version that its agent has applied. */
@@ -201,6 +211,8 @@ export const coreGossipSchema = s.openObject({
   ),
   /** From the last primary: it has acknowledged commits under this token without flushing them. */
   unflushedUnder: s.optional(s.token),
+  /** During an election in asynchronous mode, for the lag limit. Absent before 0.10.0. */
+  sighting: s.optional(sightingSchema),
   /** From a node that cannot report a position yet. */
   walBound: s.optional(walBoundSchema),
   /** From a standby: WAL that others may fetch during this election. It proves nothing about any commit. */

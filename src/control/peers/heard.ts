@@ -62,7 +62,7 @@ export function hear(gossip: Gossip, id: NodeId, all: HeardGossip, receivedAtMs:
     receivedAtMs,
     gossip,
     written,
-    commits: noteCommits(before?.commits, gossip, receivedAtMs),
+    commits: noteCommits(before, gossip, receivedAtMs),
     reached,
     advance: noteAdvance(before?.advance, gossip, receivedAtMs),
     walBound: gossip.walBound ?? before?.walBound,

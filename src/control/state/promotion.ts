@@ -85,7 +85,7 @@ export const reportSchema = s.variant("kind", [
     token: v.nullable(s.token),
     lsn: s.lsn,
     timeline: s.counter,
-    /** True if the WAL receiver has connected to the last available primary since the server started. */
+    /** True if the WAL receiver has connected to the last available primary since the server started. Only a leader of 0.9.0 reads this. */
     followedSinceStart: v.boolean(),
     /** The newest position of the primary that this node has heard of, for the lag limit. */
     lastPrimaryLsn: v.nullable(s.lsn),

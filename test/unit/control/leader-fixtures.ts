@@ -44,6 +44,11 @@ export function heard(reported: Record<number, Partial<Gossip>>, agoMs = 10): He
   );
 }
 
+/** The gossip of an agent that heard the primary of `token` to the end, and whose last commit was at 0/200. */
+export function sighted(token: Token): Partial<Gossip> {
+  return { sighting: { token, marks: [{ lsn: "0/200", afterMs: 0, byMs: 0 }], workedMs: 0, isUntilOutage: true } };
+}
+
 export function reports(given: Record<number, Report>): ReadonlyMap<number, Report> {
   return new Map(Object.entries(given).map(([id, report]) => [+id, report]));
 }

@@ -17,7 +17,8 @@ import { whyShutdownIsAwaited, whyTargetIsAwaited } from "./wait-for-target.js";
 
 export type Election =
   | { readonly ready: true; readonly best: Candidate; readonly text: string; readonly loss: Loss | undefined }
-  | { readonly ready: false; readonly why: string };
+  /** `isOverLagLimit` is set if only the last primary or an operator is likely to end the wait. */
+  | { readonly ready: false; readonly why: string; readonly isOverLagLimit?: true };
 
 export function elect(input: LeaderInput, recruit: Recruit): Election {
   // 1. Admit evidence.
@@ -41,7 +42,7 @@ export function elect(input: LeaderInput, recruit: Recruit): Election {
   // Check the lag limit last, because its remedy is to accept the loss of commits that the waits above may still bring.
   const lag = lagOf(input, recruit, admitted, chosen);
   if (lag.tooFar && !recruit.allowDataLoss)
-    return { ready: false, why: `the best node, ${chosen.member.name}, ${lag.text}` };
+    return { ready: false, why: `the best node, ${chosen.member.name}, ${lag.text}`, isOverLagLimit: true };
 
   const text = describeChoice(input, recruit, ballot, chosen, [
     lag.text && `It ${lag.text}.`,

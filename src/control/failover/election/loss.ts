@@ -7,16 +7,19 @@ import type { LeaderInput } from "../decisions.js";
 import { judgeLag, type LagVerdict, type PrimaryEnd, primaryEnd, sharedUpTo } from "../lag.js";
 import { estimateLoss, nothingLost } from "../lineage/loss.js";
 import { dataVoters } from "../presence.js";
+import { whyLagIsUnproven } from "../sightings.js";
 import { lastCommitOf } from "../wal-handover.js";
 import { type Admitted, type Candidate, candidatesAmong, hasAllWal } from "./evidence.js";
 import { hasEveryCommit } from "./suffice.js";
 
-/** Judges `chosen` by the lag limit, which does not apply in quorum mode or to a node that has every commit. */
+/** Judges `chosen` by the lag limit, which an unknown lag exceeds. It does not apply in quorum mode or to a node that has every commit. */
 export function lagOf(input: LeaderInput, recruit: Recruit, admitted: Admitted, chosen: Candidate): LagVerdict {
   const isExempt = admitted.lastPrimary === null || hasSet(input.state.durability) || hasEveryCommit(admitted, chosen);
   if (isExempt) return { tooFar: false, text: "" };
   const end = knownEnd(input, recruit, admitted);
-  return judgeLag(input, end, sharedUpTo(input.state, end, chosen.report));
+  const known = judgeLag(input, end, sharedUpTo(input.state, end, chosen.report));
+  const unproven = known.tooFar ? null : whyLagIsUnproven(input, chosen.report);
+  return unproven === null ? known : { tooFar: true, text: unproven };
 }
 
 /** Whether the lag limit lets `next` take the place of `first`, whose WAL may hold commits that the old primary never reported. */

@@ -1,42 +1,19 @@
 /** Limited waits for reports that an election does not need, but that could improve its choice. */
 
 import type { Millis } from "../../../raft/types.js";
-import { hasSet } from "../../durability/rules.js";
 import type { Recruit } from "../../state/promotion.js";
 import { byPreference, isElectable, isForHolderOnly, memberById } from "../../state/queries.js";
 import type { LeaderInput } from "../decisions.js";
 import { handicapOf } from "../handicap.js";
-import { holderWaitMs } from "../lease.js";
 import { hasPrimaryExited, heardWithin, isActive } from "../presence.js";
 import { plannedLimitMs } from "../switchover.js";
 import type { Ballot } from "./ballot.js";
 import { candidatesAmong, hasAllWal } from "./evidence.js";
-import { hasEveryCommit } from "./suffice.js";
 
 export function whyReportsAreAwaited(input: LeaderInput, recruit: Recruit, ballot: Ballot): string | null {
   const late = isWinnerCertain(input, recruit, ballot) ? null : stragglers(input, ballot);
   if (ballot.isWaived) return late;
-  return holderAfterRestart(input, recruit, ballot) ?? late ?? plannedTarget(input, recruit, ballot);
-}
-
-/**
- * If no reporting standby has streamed from the last primary since its own start, that primary may have written much
- * more while they were down, and their disks may have lost WAL. Waits a limited time for it to return.
- */
-function holderAfterRestart(input: LeaderInput, recruit: Recruit, { admitted, contenders }: Ballot): string | null {
-  const { state, reports } = input;
-  const holder = memberById(state, admitted.lastPrimary ?? 0);
-  if (holder === undefined || recruit.reason === "switchover") return null;
-  // Do not wait in quorum mode if an operator has asked for the failover. An operator who replaces a primary that no
-  // standby can stream from does not want it chosen again.
-  if (recruit.reason === "operator" && hasSet(state.durability)) return null;
-  const reported = candidatesAmong(admitted, contenders);
-  const isCurrent = reported.some(
-    (one) => one.node === holder.id || one.report.followedSinceStart || hasEveryCommit(admitted, one),
-  );
-  if (isCurrent || reports.get(holder.id)?.kind === "rejoining") return null;
-  if (input.now - input.phaseSinceMs > holderWaitMs(state.leaseMs)) return null;
-  return `every data node was restarted; waiting for ${holder.name}, the last primary`;
+  return late ?? plannedTarget(input, recruit, ballot);
 }
 
 function graceMs(leaseMs: Millis): Millis {

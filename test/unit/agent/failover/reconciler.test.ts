@@ -375,6 +375,7 @@ test("a switchover with an unresponsive supervisor stops the server and proposes
 
 test("a switchover forgets the token and expires the lease before the shutdown and release", async () => {
   const { node, token } = await primary();
+  assert.deepEqual(node.toldAfterStops.splice(0), [[]], "the others have heard that it was about to open");
   node.hear(1, "0/280");
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
   node.reconciler.kick();

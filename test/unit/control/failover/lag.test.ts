@@ -3,12 +3,15 @@ import { test } from "node:test";
 import type { LeaderInput } from "../../../../src/control/failover/decisions.js";
 import { elect } from "../../../../src/control/failover/election/elect.js";
 import { checkLagLimit, lagLimits } from "../../../../src/control/failover/lag.js";
+import { sightingGossip } from "../../../../src/control/failover/sightings.js";
+import { whyNotElected } from "../../../../src/control/failover/waits.js";
 import { ageOfMissing } from "../../../../src/control/peers/commit-history.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { type Heard, hear } from "../../../../src/control/peers/heard.js";
 import type { Recruit } from "../../../../src/control/state/promotion.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { gossip, leaderInput, position, quorumCluster, steadyCluster } from "../fixtures.js";
+import { grantTo } from "../leader-fixtures.js";
 
 const megabyte = 1024 * 1024;
 const lsn = (bytes: number) =>
@@ -100,17 +103,77 @@ test("a limit by size and a limit by age both apply", () => {
   assert.match(String(afterLoss([[1, 1], ...repeat(12, () => [2, 2])], 1, both)), /maximum_lag_time_on_failover/);
 });
 
-test("if the leader cannot tell the age of the missing commits, it allows one megabyte", () => {
-  for (const seconds of [[[100, 100]], [[null, 100]]] as const) {
-    assert.equal(afterLoss(seconds, 99, byAge), megabyte);
-    assert.match(String(afterLoss(seconds, 98, byAge)), /may lack older commits/);
-  }
+test("a standby that lacks commits of unknown age is not promoted, however few they are", () => {
+  assert.match(
+    String(afterLoss([[100, 100]], 99.5, byAge)),
+    /may lack older commits .* waiting for a, the last primary/,
+  );
+  assert.equal(afterLoss([[100, 100]], 100, byAge), 0);
 });
 
-test("a leader that lost touch with the primary long ago counts the WAL that the standbys know of", () => {
-  const late = { ...byAge, outageSinceMs: 30_000 };
-  assert.equal(afterLoss([[1, 50]], 1, late), 0);
-  assert.match(String(afterLoss([[1, 50]], 1, late, { lastPrimaryLsn: lsn(60 * megabyte) })), /may lack older commits/);
+test("the first commits of a primary that was seen being promoted are no older than that", () => {
+  const promotion: Reported = [null, 0, { role: "promoting", lease: null }];
+  assert.equal(afterLoss([promotion, [100, 100]], 99, byAge), megabyte);
+  assert.match(String(afterLoss([promotion, [100, 100]], 1 / megabyte, byAge)), /may lack older commits/);
+});
+
+const forgotten = /may be far behind, because no node remembers the last commits; waiting for a, the last primary/;
+
+test("if no agent has heard the last primary, a standby is promoted only if the limits are off", () => {
+  for (const limits of [byAge, bySize]) assert.match(String(afterLoss([], 1, limits)), forgotten);
+  assert.equal(afterLoss([], 1, { maximumLagOnFailover: -1, maximumLagTimeMs: -1 }), null);
+});
+
+test("the wait at the lag limit names the command that ends it, and removing the last primary ends it too", () => {
+  const cluster = steadyCluster();
+  cluster.begin();
+  const reports = new Map([2, 3].map((id) => [id, position({ token: cluster.first })]));
+  const why = (change: Partial<Recruit> = {}) => {
+    const input = leaderInput(cluster.state, { ...byAge, selfId: 2, outageSinceMs: 0, firstReportMs: 0, reports });
+    return whyNotElected(input, { ...(cluster.state.phase as Recruit), ...change });
+  };
+  assert.match(String(why()), /the last primary\. To go on .* run "pg_replica failover --allow-data-loss"$/);
+  assert.equal(why({ allowDataLoss: true }), null);
+  cluster.apply({ type: "removeMember", id: 1 });
+  assert.equal(why(), null);
+});
+
+/** What node c gossips if it has heard these seconds, and sees the failover begin `silentMs` later. */
+function fromC(seconds: readonly Reported[], silentMs: number): [number, Heard] {
+  const cluster = steadyCluster();
+  cluster.begin();
+  const outageSinceMs = seconds.length * 1000 + silentMs;
+  const told = sightingGossip({ state: cluster.state, gossip: listen(cluster.first, seconds), outageSinceMs });
+  return [3, { receivedAtMs: 0, gossip: gossip(3, told) }];
+}
+
+test("a leader that has just started judges by what another agent has heard", () => {
+  const change = { ...byAge, gossip: new Map([fromC(busy(60), 7000)]) };
+  assert.equal(afterLoss([], 5500, change), null);
+  assert.match(String(afterLoss([], 4000, change)), /lacks commits/);
+});
+
+test("an agent that lost touch with the primary long before the failover proves nothing, unless a majority did", () => {
+  const late = { ...byAge, outageSinceMs: 60_000 };
+  assert.match(String(afterLoss(busy(5), 500, late)), forgotten);
+  const both = (ofC: number) => new Map([...listen(steadyCluster().first, busy(5)), fromC(busy(ofC), 50_000)]);
+  assert.equal(afterLoss(busy(5), 500, { ...late, gossip: both(5) }), 0);
+  assert.match(String(afterLoss(busy(5), 500, { ...late, gossip: both(30) })), /lacks commits/);
+});
+
+test("after a promotion that never opened, the limit applies to the commits of the primary before it", () => {
+  const cluster = steadyCluster();
+  grantTo(cluster, 2, cluster.first);
+  cluster.begin();
+  const why = (megabytes: number) => {
+    const report = position({ token: cluster.first, lsn: lsn(megabytes * megabyte) });
+    const reports = new Map([1, 3].map((id) => [id, report]));
+    const heard = { gossip: listen(cluster.first, busy(60)), outageSinceMs: 63_000, firstReportMs: 0 };
+    const input = leaderInput(cluster.state, { ...byAge, ...heard, selfId: 3, reports });
+    return whyNotElected(input, cluster.state.phase as Recruit);
+  };
+  assert.equal(why(5900), null);
+  assert.match(String(why(100)), /lacks commits/);
 });
 
 test("WAL of an earlier primary past the switch point does not stand in for missing commits", () => {

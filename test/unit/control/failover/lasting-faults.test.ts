@@ -6,7 +6,18 @@ import type { Finding } from "../../../../src/control/values/findings.js";
 import type { MemberView, NodeView } from "../../../../src/control/view/node-view.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { position, quorumCluster, steadyCluster, tags } from "../fixtures.js";
-import { type Change, decide, elect, heard, now, pause, promotion, responding, retag } from "../leader-fixtures.js";
+import {
+  type Change,
+  decide,
+  elect,
+  heard,
+  now,
+  pause,
+  promotion,
+  responding,
+  retag,
+  sighted,
+} from "../leader-fixtures.js";
 
 const five = ["a", "b", "c", "d", "e"];
 const blocking = (blocks: string[], peer?: number): Finding => ({
@@ -220,8 +231,9 @@ describe("an asynchronous election", () => {
   });
 
   test("passes over a node with a handicap only within the lag limit", () => {
-    assert.equal(winner({ 2: unfit }, { maximumLagOnFailover: 0x100 }), "promote 3");
-    assert.equal(winner({ 2: unfit }, { maximumLagOnFailover: 0xff }), "promote 2");
+    const reported = { 2: unfit, 3: sighted(steadyCluster().first) };
+    assert.equal(winner(reported, { maximumLagOnFailover: 0x100 }), "promote 3");
+    assert.equal(winner(reported, { maximumLagOnFailover: 0xff }), "promote 2");
   });
 
   test("never gives up the commits of a primary that has come back", () => {

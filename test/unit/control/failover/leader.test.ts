@@ -18,6 +18,7 @@ import {
   steadyCluster,
   tags,
 } from "../fixtures.js";
+import { sighted } from "../leader-fixtures.js";
 
 function proposed(action: LeaderAction): CommandBody {
   assert.equal(action.type, "propose", action.type === "wait" ? action.text : undefined);
@@ -361,22 +362,26 @@ test("live nodes that have not reported get a short grace period, which ends ear
   assert.equal(promotes(elect(two, { firstReportMs: 99_999, selfId: 2, raft: { progress } })), 2);
 });
 
-test("after all nodes restart, the election waits a limited time for the old primary", () => {
+test("after all nodes restart, the election waits for the old primary without a time limit", () => {
   const { first, elect } = recruiting();
   const restarted = position({ token: first, followedSinceStart: false });
   const two = { 2: restarted, 3: restarted };
-  waits(elect(two, { phaseSinceMs: 90_000 }), /waiting for a, the last primary/);
-  assert.equal(promotes(elect(two, { phaseSinceMs: 89_999 })), 2);
-  assert.equal(promotes(elect({ ...two, 1: position({ token: first, lsn: "0/300" }) })), 1);
-  assert.equal(promotes(elect({ ...two, 1: { kind: "rejoining" } })), 2);
+  const limited = { maximumLagTimeMs: 10_000, phaseSinceMs: 0 };
+  waits(elect(two, limited), /waiting for a, the last primary/);
+  waits(elect({ ...two, 1: { kind: "rejoining" } }, limited), /may be far behind/);
+  assert.equal(promotes(elect({ ...two, 1: position({ token: first, lsn: "0/300" }) }, limited)), 1);
+  assert.equal(promotes(elect(two)), 2, "without a lag limit");
 });
+
+/** Node c has heard the last primary, so that the lag is known. */
+const known = (token: Token) => new Map([[3, { receivedAtMs: 1, gossip: gossip(3, sighted(token)) }]]);
 
 test("F30: the lag limit blocks a node that is too far behind the last known primary position", () => {
   const { first, elect } = recruiting();
   const behind = position({ token: first, lastPrimaryLsn: "0/1200" });
   const two = { 2: behind, 3: behind };
   waits(elect(two, { maximumLagOnFailover: 4095 }), /b, is 4096 bytes behind.*maximum_lag_on_failover/);
-  assert.equal(promotes(elect(two, { maximumLagOnFailover: 4096 })), 2);
+  assert.equal(promotes(elect(two, { maximumLagOnFailover: 4096, gossip: known(first) })), 2);
   const heard = new Map([[1, { receivedAtMs: 1, gossip: gossip(1, { writeLsn: "0/F200" }) }]]);
   waits(elect(two, { maximumLagOnFailover: 4096, gossip: heard }), /61440 bytes/);
   const lossy = recruiting({ reason: "operator", allowDataLoss: true });
@@ -386,7 +391,7 @@ test("F30: the lag limit blocks a node that is too far behind the last known pri
 test("the old primary's last reported position counts after its server exits", () => {
   const { first, elect } = recruiting();
   const behind = { 2: position({ token: first }), 3: position({ token: first }) };
-  const after = (before: Heard) => new Map([[1, before]]);
+  const after = (before: Heard) => new Map<number, Heard>([...known(first), [1, before]]);
   const told = hear(gossip(1, { role: "primary", token: first, writeLsn: "0/F200" }), 1, new Map(), 1);
   const gone = hear(gossip(1, { role: "stopped", endOf: first }), 1, after(told), 2);
   const decide = (heard: Heard) => elect(behind, { maximumLagOnFailover: 4096, gossip: after(heard) });
@@ -395,9 +400,9 @@ test("the old primary's last reported position counts after its server exits", (
   assert.equal(promotes(decide({ ...gone, written: older })), 2, "another tenure's end says nothing of this one");
 });
 
-test("F33: an unknown primary position does not block, and history says so", () => {
+test("F33: without a lag limit, an unknown primary position does not block, and history says so", () => {
   const { first, elect } = recruiting();
-  const command = proposed(elect({ 2: position({ token: first }), 3: position() }, { maximumLagOnFailover: 0 }));
+  const command = proposed(elect({ 2: position({ token: first }), 3: position() }));
   assert.match((command as Extract<CommandBody, { type: "promote" }>).text, /is not known/);
 });
 
@@ -459,7 +464,14 @@ test("after two failed promotions the next node is chosen, unless it lags too fa
       2: position({ token: cluster.first, lsn: "0/5000", lastPrimaryLsn: "0/5000" }),
       3: position({ token, lsn }),
     });
-    return decideLeader(leaderInput(cluster.state, { reports: given, firstReportMs: 0, maximumLagOnFailover: 4096 }));
+    return decideLeader(
+      leaderInput(cluster.state, {
+        reports: given,
+        firstReportMs: 0,
+        maximumLagOnFailover: 4096,
+        gossip: known(cluster.first),
+      }),
+    );
   };
   for (const attempt of [1, 2]) {
     cluster.begin({ reason: "released" });

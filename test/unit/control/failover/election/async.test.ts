@@ -14,6 +14,7 @@ import {
   release,
   responding,
   retag,
+  sighted,
 } from "../../leader-fixtures.js";
 
 const at = (token: Token, lsn = "0/200") => position({ token, lsn });
@@ -155,7 +156,11 @@ test("a node that failed to open twice yields only within the lag limit, counted
   grantTo(cluster, 2, token);
   cluster.begin({ reason: "released" });
   const chosen = (maximumLagOnFailover: number, lastPrimaryLsn: string | null) =>
-    elect(cluster, { 2: position({ token, lsn: "0/300", lastPrimaryLsn }), 3: at(token) }, { maximumLagOnFailover });
+    elect(
+      cluster,
+      { 2: position({ token, lsn: "0/300", lastPrimaryLsn }), 3: at(token) },
+      { maximumLagOnFailover, gossip: heard({ 3: sighted(token) }) },
+    );
   assert.equal(chosen(-1, null), "promote 3");
   assert.equal(chosen(256, null), "promote 3");
   assert.equal(chosen(255, null), "promote 2");

@@ -26,14 +26,17 @@ test("a learner is neither counted nor named as missing", () => {
 test("in asynchronous mode, an operator's failover after a full restart waits for the last primary", () => {
   const cluster = steadyCluster();
   cluster.begin({ reason: "operator" });
-  assert.match(elect(cluster, restarted(cluster.first)), /every data node was restarted; waiting for a/);
+  assert.match(
+    elect(cluster, restarted(cluster.first), { maximumLagTimeMs: 10_000 }),
+    /may be far behind.*waiting for a/,
+  );
 });
 
 test("after a full restart, a last primary that was removed is not waited for", () => {
   const cluster = steadyCluster();
   cluster.begin();
   cluster.apply({ type: "removeMember", id: 1 });
-  assert.equal(elect(cluster, restarted(cluster.first)), "promote 2");
+  assert.equal(elect(cluster, restarted(cluster.first), { maximumLagTimeMs: 10_000 }), "promote 2");
 });
 
 test("a switchover with restarted standbys waits for the shutdown checkpoint", () => {

@@ -269,11 +269,11 @@ test("after all nodes restart, the election waits for the last primary for 10 s"
   const cluster = quorumCluster();
   const token = cluster.first;
   cluster.begin();
-  const restarted = position({ token, followedSinceStart: false });
+  const restarted = position({ token, followedSinceStart: false, isUnverified: true });
   const given = { 2: restarted, 3: restarted };
   assert.match(
     String(elects(cluster, given, { phaseSinceMs: 90_000 })),
-    /every data node was restarted; waiting for a/,
+    /it was restarted, and counts once the other nodes have answered/,
   );
   assert.equal(elects(cluster, given, { phaseSinceMs: 89_999 }), 2);
 });
