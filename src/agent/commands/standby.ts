@@ -54,6 +54,7 @@ import { predictOutcome } from "./dry-run.js";
 import { requireSteady } from "./node.js";
 import { requireRestartable } from "./preflight.js";
 import { drainArgs, drainOptions } from "./switchover.js";
+import { findUnloggedWarning } from "./unlogged.js";
 
 export interface StandbyNode extends Pick<NodeContext, "gossip"> {
   readonly server: Pick<LocalServer, "observe" | "upstreamAccess">;
@@ -162,6 +163,8 @@ async function demote(context: CommandContext, args: DemoteArgs, node: StandbyNo
   const successor = successorAmong(servers, promotionOf(state, from)?.timeline ?? null);
   const holder = nodeName(state, currentHolder(state) ?? 0);
   await requireRestartable(context, namedMember(context, holder));
+  const unlogged = await findUnloggedWarning(context);
+  if (unlogged !== null) warnings.push(unlogged.replace(/^warning: /, ""));
   const successorToken = servers.map(({ cluster }) => cluster?.token ?? null).reduce(newerToken, null);
   const body = { type: "demoteCluster", from, upstream, successor, ...drainOptions(args) } as const;
   await submit(context, args, { ...body, ...(successorToken && { successorToken }) });
@@ -292,8 +295,8 @@ async function promote(context: CommandContext, args: PromoteArgs, node: Standby
         ...answersIn(asked).map((answer) => `upstream server ${answer}`),
         ...doubts,
         loss,
-        "any subscriptions are disabled, because they would skip the lost rows; copy their tables again, or accept the gap with ALTER SUBSCRIPTION ... ENABLE",
         "nothing prevents the upstream from accepting writes again; keep clients away from it until it is demoted",
+        "any subscriptions are disabled, because they would skip the lost rows; copy their tables again, or accept the gap with ALTER SUBSCRIPTION ... ENABLE",
       ];
   return { from, lossless: planned, lostBytes, node: candidate.name, lsn: planned ? lsn : end, warnings };
 }

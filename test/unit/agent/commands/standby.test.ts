@@ -353,7 +353,7 @@ describe("promote-cluster", () => {
     const { lossless, warnings } = await run("promoteCluster");
     assert.deepEqual(cluster.state.phase, { kind: "promoted", holder: 1 });
     assert.deepEqual([lossless, cluster.state.origin?.planned, [...slots]], [false, false, []]);
-    assert.match(warnings.join("\n"), /after 0\/400 are lost\n.*keep clients away/);
+    assert.match(warnings.join("\n"), /after 0\/400 are lost\n.*keep clients away.*\nany subscriptions are disabled/);
   });
 
   const rejecting = (error: Error) => ({ access: { askRole: () => Promise.reject(error) } });

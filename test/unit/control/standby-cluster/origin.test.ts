@@ -1,7 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { withOrigin } from "../../../../src/control/failover/election/ballot.js";
-import { onlyResemblesOrigin, ownMarker } from "../../../../src/control/standby-cluster/origin.js";
+import {
+  followsForcedPromotion,
+  onlyResemblesOrigin,
+  ownMarker,
+} from "../../../../src/control/standby-cluster/origin.js";
 import type { Position } from "../../../../src/control/state/promotion.js";
 import { type Cluster, position, steadyCluster } from "../fixtures.js";
 import { current, promoted, standbyCluster, upstream } from "./builders.js";
@@ -19,6 +23,20 @@ test("a marker from after the promotion counts on a new node that has not follow
   const cluster = promoted(true);
   const marker = current(cluster);
   assert.deepEqual(ownMarker(cluster.state, { pointedAt: null, promotedUnder: null }, marker), marker);
+});
+
+test("only the first writer after a forced promotion disables the subscriptions", () => {
+  const forced = promoted(false);
+  const token = current(forced);
+  assert.equal(followsForcedPromotion(forced.state, null), true);
+  assert.equal(followsForcedPromotion(forced.state, token), false);
+  assert.equal(followsForcedPromotion(promoted(true).state, null), false);
+  assert.equal(followsForcedPromotion(steadyCluster().state, null), false);
+  const afterUpgradeAt = (index: number) => {
+    const generation = { number: 2, token: { ...token, index }, operation: 1, holders: [1], endLsn: "0/500" };
+    return followsForcedPromotion({ ...forced.state, generation }, null);
+  };
+  assert.deepEqual([afterUpgradeAt(token.index - 1), afterUpgradeAt(token.index + 1)], [true, false]);
 });
 
 test("once the loss of a demoted cluster's last WAL is accepted, later elections do not wait for it", () => {
