@@ -114,6 +114,7 @@ pooler:
   # PgBouncer's settings, such as "default_pool_size: 40".
   parameters: {}
   # A Secret of type kubernetes.io/tls for the pooled address. By default, one is generated, unless auth.existingSecret is set.
+  # For the chart's URIs, the certificate must name the Services, and the Secret must have the CA in "ca.crt".
   tlsSecret: ""
   resources:
     requests: { cpu: 100m, memory: 128Mi }

@@ -14,10 +14,8 @@ expect() {
 
 PGPASSWORD=$(cat /secrets/password)
 export PGPASSWORD PGSSLMODE=verify-ca PGSSLROOTCERT=/ca/ca.crt PGCONNECT_TIMEOUT=10
-# The chart has the pooled address's CA only if it has generated the certificate.
-pooled_mode=require
-[ ! -e /ca/pooler.crt ] || pooled_mode=verify-full
-expect_pooled() { PGSSLMODE=$pooled_mode PGSSLROOTCERT=/ca/pooler.crt expect "$@"; }
+# With a CA file, "require" checks the issuer. Only a generated certificate is sure to name the Services.
+expect_pooled() { PGSSLMODE=${CHART_POOLED_SSLMODE:-require} PGSSLROOTCERT=/ca/pooler.crt expect "$@"; }
 
 can_write="SELECT txid_current() > 0 AND NOT current_setting('transaction_read_only')::boolean"
 expect_pooled "the application can write" "$1" "$can_write"

@@ -98,9 +98,13 @@ podAntiAffinity:
 {{ .Values.auth.existingClusterSecret | default (printf "%s-cluster" (include "pg-replica.fullname" .)) }}
 {{- end }}
 
-{{/* Empty if the chart generates no certificate for the pooled address. With existing Secrets, every rendering must be the same. */}}
+{{/*
+Empty if the pooled address has no generated certificate. With existing Secrets, every rendering must be the same, so none is
+generated. One from before stays in use, because applications verify it.
+*/}}
 {{- define "pg-replica.generatedTlsSecret" -}}
-{{ if not (or .Values.pooler.tlsSecret .Values.auth.existingSecret) }}{{ include "pg-replica.fullname" . }}-pooler-tls{{ end }}
+{{- $secret := print (include "pg-replica.fullname" .) "-pooler-tls" -}}
+{{ if and (not .Values.pooler.tlsSecret) (or (not .Values.auth.existingSecret) (lookup "v1" "Secret" .Release.Namespace $secret)) }}{{ $secret }}{{ end }}
 {{- end }}
 
 {{/* Where the URIs expect the ConfigMap of the CAs in an application's pod. */}}

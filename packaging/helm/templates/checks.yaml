@@ -60,24 +60,36 @@
   {{- fail (printf "the remaining pods would be no majority of %d if the others failed to leave; set replicaCount to %d first" $size (add1 (div $size 2))) }}
 {{- end }}
 
-{{- /* A repository that the running pods already name is not new, so it needs no choice. */}}
+{{- /* A repository that the running pods already name is not new, so it needs no choice. While volumes grow, they have no StatefulSet. */}}
 {{- with .Values.backup }}
-  {{- $isInUse := contains (print "--repo=" .repository | toJson) (toJson $running) }}
+  {{- $isInUse := contains (print "--repo=" .repository | toJson) ($running | default (lookup "v1" "Pod" $.Release.Namespace (print $name "-0")) | toJson) }}
   {{- if and .passphraseSecret .noEncryption }}
     {{- fail "backup.passphraseSecret and backup.noEncryption are both set; use only one" }}
   {{- else if and .repository (not (or .passphraseSecret .noEncryption $isInUse)) }}
-    {{- fail "backup.repository would get the data and the configuration's secrets unencrypted; set backup.passphraseSecret, or decline with backup.noEncryption=true" }}
+    {{- fail "backup.repository would get the data and the configuration's secrets unencrypted; set backup.passphraseSecret, or decline with backup.noEncryption=true, which a repository with unencrypted backups needs" }}
   {{- end }}
 {{- end }}
 
-{{- /* A replaced pod may be unable to return to a machine that it shares, and its volume may not let it go elsewhere. */}}
-{{- if eq .Values.podAntiAffinity "required" }}
+{{- /*
+A replaced pod may be unable to return to a machine or zone that it shares, and its volume may not let it go elsewhere. Reading a Node
+takes rights beyond the namespace, so that is done only for another topologyKey, and only until the rule is in force.
+*/}}
+{{- $required := "requiredDuringSchedulingIgnoredDuringExecution" }}
+{{- $isInForce := false }}
+{{- range dig "spec" "template" "spec" "affinity" "podAntiAffinity" $required list $running }}
+  {{- $isInForce = or $isInForce (eq .topologyKey $.Values.topologyKey) }}
+{{- end }}
+{{- if and (eq .Values.podAntiAffinity "required") (not $isInForce) (not (dig "podAntiAffinity" $required "" (.Values.affinity | default dict))) }}
   {{- $occupants := dict }}
-  {{- range until (min $size .Values.replicaCount | int) }}
+  {{- range until (int .Values.replicaCount) }}
     {{- $podName := printf "%s-%d" $name . }}
-    {{- with dig "spec" "nodeName" "" (lookup "v1" "Pod" $.Release.Namespace $podName) }}
-      {{- if and (hasKey $occupants .) (not (dig "podAntiAffinity" "requiredDuringSchedulingIgnoredDuringExecution" "" ($.Values.affinity | default dict))) }}
-        {{- fail (printf "%s and %s both run on %s, so podAntiAffinity=required could leave one of them unschedulable; move one to another machine first, or add --set podAntiAffinity=preferred" (get $occupants .) $podName .) }}
+    {{- $place := dig "spec" "nodeName" "" (lookup "v1" "Pod" $.Release.Namespace $podName) }}
+    {{- if and $place (ne $.Values.topologyKey "kubernetes.io/hostname") }}
+      {{- $place = dig "metadata" "labels" $.Values.topologyKey "" (lookup "v1" "Node" "" $place) }}
+    {{- end }}
+    {{- with $place }}
+      {{- if hasKey $occupants . }}
+        {{- fail (printf "%s and %s both run on %s, so podAntiAffinity=required could leave one of them unschedulable; move one elsewhere first, or add --set podAntiAffinity=preferred" (get $occupants .) $podName .) }}
       {{- end }}
       {{- $_ := set $occupants . $podName }}
     {{- end }}

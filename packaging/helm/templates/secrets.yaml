@@ -25,10 +25,7 @@ data:
 {{- $domain := include "pg-replica.domain" . }}
 {{- $proxy := include "pg-replica.proxyService" . }}
 {{- $direct := printf "/%s?%s" .Values.auth.database (include "pg-replica.nodeTls" .) }}
-{{- $pooled := printf "/%s?sslmode=verify-full" .Values.auth.database }}
-{{- if include "pg-replica.generatedTlsSecret" . }}
-{{- $pooled = printf "%s&sslrootcert=%s/pooler.crt" $pooled (include "pg-replica.caDirectory" .) }}
-{{- end }}
+{{- $pooled := printf "/%s?sslmode=verify-full&sslrootcert=%s/pooler.crt" .Values.auth.database (include "pg-replica.caDirectory" .) }}
 {{- $host := printf "%s.%s" ($proxy | default $name) $domain }}
 {{- $port := empty $proxy | ternary "5432" "5000" }}
 {{- /* The addresses of an existing Secret stay as they are, because running applications depend on them. */}}

@@ -1,6 +1,7 @@
 {{- /*
 The certificates with which applications verify the servers. The database pods add "ca.crt" to the ConfigMap, because the cluster
-creates and rotates its CA itself. "pooler.crt" has issued only the pooled address's certificate, and its key is not stored.
+creates and rotates its CA itself. "pooler.crt" is the CA of the pooled address. A generated one has issued only that certificate,
+and its key is not stored.
 */ -}}
 {{- $name := include "pg-replica.fullname" . }}
 {{- $tls := dict }}
@@ -27,13 +28,18 @@ metadata:
 type: kubernetes.io/tls
 immutable: true
 data: {{- toYaml $tls | nindent 2 }}
+{{- else if .Values.pooler.tlsSecret }}
+{{- $tls = (lookup "v1" "Secret" .Release.Namespace .Values.pooler.tlsSecret).data | default dict }}
 {{- end }}
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "pg-replica.metadata" (list . "postgres" "-ca") | nindent 2 }}
-{{- with $tls }}
+{{- with get $tls "ca.crt" }}
 data:
-  pooler.crt: {{ get . "ca.crt" | b64dec | quote }}
+  pooler.crt: {{ b64dec . | quote }}
+{{- else }}
+# An upgrade that dropped this field would also delete "ca.crt".
+data: {}
 {{- end }}

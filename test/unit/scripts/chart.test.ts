@@ -1,10 +1,16 @@
 // Renders the chart with Helm. bench/kubernetes.sh runs it.
 // @tier release
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFile, execFileSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
+import { promisify } from "node:util";
 import { parseAllDocuments } from "yaml";
 import { splitWords } from "../../../src/cli/container/environment.js";
 import { pooledLimits } from "../../../src/cli/routing/pooled-limits.js";
@@ -41,17 +47,74 @@ function helm(args: readonly string[], values: object): string {
   return execFileSync(program, [...args, chart, "--values=-"], options).toString();
 }
 
-function render(values: object = {}): Manifest[] {
-  return parseAllDocuments(helm(["template", "db", "--namespace=shop"], values)).map((document) => {
+function parse(text: string): Manifest[] {
+  return parseAllDocuments(text).map((document) => {
     assert.deepEqual(document.errors, []);
     return document.toJS() as Manifest;
   });
+}
+
+const render = (values: object = {}) => parse(helm(["template", "db", "--namespace=shop"], values));
+
+const kindsByGroup = {
+  "": ["Secret", "ConfigMap", "Service", "ServiceAccount", "Pod", "Node", "PersistentVolumeClaim"],
+  apps: ["StatefulSet", "Deployment"],
+  policy: ["PodDisruptionBudget"],
+  "rbac.authorization.k8s.io": ["Role", "RoleBinding"],
+};
+
+/** The answers of an API server that has these objects, by their paths. */
+function apiWith(objects: Record<string, object>): Record<string, object> {
+  const groups = Object.keys(kindsByGroup)
+    .filter(Boolean)
+    .map((name) => ({ name, versions: [{ groupVersion: `${name}/v1`, version: "v1" }] }));
+  const answers: Record<string, object> = {
+    "/version": { major: "1", minor: "34", gitVersion: "v1.34.0" },
+    "/api": { versions: ["v1"] },
+    "/apis": { groups },
+  };
+  for (const [group, kinds] of Object.entries(kindsByGroup)) {
+    const [root, apiVersion] = group === "" ? ["/api/v1", "v1"] : [`/apis/${group}/v1`, `${group}/v1`];
+    const resources = kinds.map((kind) => ({ kind, name: `${kind.toLowerCase()}s`, namespaced: kind !== "Node" }));
+    answers[root] = { groupVersion: apiVersion, resources };
+    for (const [key, object] of Object.entries(objects)) {
+      const [kind, name] = key.split("/");
+      const resource = resources.find((one) => one.kind === kind);
+      const path = `${root}${resource?.namespaced ? "/namespaces/shop" : ""}/${resource?.name}/${name}`;
+      if (resource) answers[path] = { apiVersion, kind, ...object };
+    }
+  }
+  return answers;
+}
+
+/** Renders an upgrade in which `lookup` finds these objects. They are named as in "Pod/db-pg-replica-0". */
+async function renderBeside(objects: Record<string, object>, values: object = {}): Promise<Manifest[]> {
+  const answers = apiWith(objects);
+  const server = createServer(({ url = "" }, response) => {
+    const body = answers[url.replace(/\?.*/, "")];
+    response.writeHead(body ? 200 : 404, { "content-type": "application/json" }).end(JSON.stringify(body));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const address = `--kube-apiserver=http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const options = ["--dry-run=server", "--is-upgrade", "--disable-openapi-validation", address, "--values=-"];
+  const cache = mkdtempSync(join(tmpdir(), "pgr-helm-"));
+  const env = { KUBECONFIG: "/dev/null", KUBECACHEDIR: cache };
+  const running = promisify(execFile)(program, ["template", "db", chart, "--namespace=shop", ...options], { env });
+  running.child.stdin?.end(JSON.stringify(values));
+  try {
+    return parse((await running).stdout);
+  } finally {
+    server.close();
+    rmSync(cache, { recursive: true });
+  }
 }
 
 const ofKind = (manifests: readonly Manifest[], ...kinds: string[]): Manifest[] =>
   manifests.filter(({ kind }) => kinds.includes(kind));
 
 const templates = (all: Manifest[]) => ofKind(all, "StatefulSet", "Deployment").map(({ spec }) => spec.template);
+const dataIn = (all: Manifest[], name: string) =>
+  all.find(({ metadata }) => metadata.name === `db-pg-replica-${name}`)?.data;
 const configOf = (all: Manifest[]) => ofKind(all, "ConfigMap")[0]?.data ?? {};
 
 test("the pooled address applies the access rules, with or without the other addresses", () => {
@@ -160,7 +223,7 @@ test("the three addresses leave the released Services and the keys of the immuta
 });
 
 test("the published CA verifies the pooled address under the names in the URIs", () => {
-  const dataOf = (name: string) => plain.find(({ metadata }) => metadata.name === `db-pg-replica-${name}`)?.data ?? {};
+  const dataOf = (name: string) => dataIn(plain, name) ?? {};
   const served = new X509Certificate(atob(dataOf("pooler-tls")["tls.crt"] ?? ""));
   assert(served.verify(new X509Certificate(dataOf("ca")["pooler.crt"] ?? "").publicKey));
   const [, app] = ofKind(render({ proxyService: { enabled: false } }), "Secret");
@@ -174,6 +237,55 @@ test("the published CA verifies the pooled address under the names in the URIs",
 test("database pods never share a machine, unless the values allow it", () => {
   const rules = (all: Manifest[]) => JSON.stringify(ofKind(all, "StatefulSet")).match(/\w+(?=DuringScheduling)/g);
   assert.deepEqual([rules(plain), rules(full)], [["required"], ["preferred"]]);
+});
+
+test("an upgrade keeps the URIs of an earlier release", async () => {
+  const encoded = (data: object) => Object.fromEntries(Object.entries(data).map(([key, text]) => [key, btoa(text)]));
+  const login = { database: "app", username: "app", password: "p@ss/ word" };
+  const app = encoded({ ...login, host: "db-pg-replica.shop.svc", port: "5432", uri: "a", "read-uri": "b" });
+  const uris = encoded({ primary: "c", pooled: "d", read: "e" });
+  const kept = { "Secret/db-pg-replica-app": { data: app } };
+  const upgraded = await renderBeside({ ...kept, "Secret/db-pg-replica-uris": { data: uris } });
+  assert.deepEqual([dataIn(upgraded, "app"), dataIn(upgraded, "uris")], [app, uris]);
+  const rewritten = atob(dataIn(await renderBeside(kept), "uris")?.primary ?? "");
+  assert.equal(rewritten, `postgresql://app:p%40ss%2F%20word@db-pg-replica-proxy:5000/app?${nodeTls}`);
+});
+
+test("the file in the pooled URI stays valid when the values name other Secrets", async () => {
+  const objects = {
+    "Secret/db-pg-replica-pooler-tls": { data: dataIn(plain, "pooler-tls") },
+    "Secret/own": { data: { "ca.crt": btoa("own CA") } },
+  };
+  const withPassword = await renderBeside(objects, { auth: { existingSecret: "db-pg-replica-app" } });
+  assert.deepEqual(dataIn(withPassword, "ca"), dataIn(plain, "ca"));
+  assert.deepEqual(ofKind(withPassword, "Deployment"), ofKind(plain, "Deployment"));
+  const withCertificate = await renderBeside(objects, { pooler: { tlsSecret: "own" } });
+  assert.deepEqual(dataIn(withCertificate, "ca"), { "pooler.crt": "own CA" });
+  assert(atob(dataIn(withCertificate, "uris")?.pooled ?? "").endsWith(poolerTls));
+  assert.deepEqual(dataIn(full, "ca"), {});
+});
+
+test("an upgrade is refused if the required anti-affinity could strand a pod", async () => {
+  const pods = (...nodes: string[]) =>
+    Object.fromEntries(nodes.map((nodeName, at) => [`Pod/db-pg-replica-${at}`, { spec: { nodeName } }]));
+  await assert.rejects(renderBeside(pods("a", "b", "a")), /-0 and db-pg-replica-2 both run on a,.*=preferred/);
+  const inZone = (zone: string) => ({ metadata: { labels: { zone } } });
+  const apart = { ...pods("a", "b", "c"), "Node/a": inZone("east"), "Node/b": inZone("west") };
+  const twoZones = { ...apart, "Node/c": inZone("west") };
+  await renderBeside(twoZones);
+  await assert.rejects(renderBeside(twoZones, { topologyKey: "zone" }), /-1 and db-pg-replica-2 both run on west,/);
+  await renderBeside({ ...apart, "Node/c": inZone("north") }, { topologyKey: "zone" });
+  // Once the rule is in force, the Nodes are not read.
+  const [inForce = {}] = ofKind(render({ topologyKey: "zone" }), "StatefulSet");
+  await renderBeside({ ...twoZones, "StatefulSet/db-pg-replica": inForce }, { topologyKey: "zone" });
+});
+
+test("a repository in use needs no choice about encryption, even while the volumes grow", async () => {
+  const spec = { containers: [{ args: ["--repo=s3://b/old"] }] };
+  const values = (path: string) => ({ backup: { repository: `s3://b/${path}` } });
+  await renderBeside({ "StatefulSet/db-pg-replica": { spec: { template: { spec } } } }, values("old"));
+  await renderBeside({ "Pod/db-pg-replica-0": { spec } }, values("old"));
+  await assert.rejects(renderBeside({ "Pod/db-pg-replica-0": { spec } }, values("new")), /backup.noEncryption/);
 });
 
 test("only backup setup is told that encryption is declined, because a restore has no such option", () => {

@@ -16,6 +16,9 @@ spec:
         - { name: PGUSER, value: {{ quote .Values.auth.username }} }
         - { name: PGDATABASE, value: {{ quote .Values.auth.database }} }
         - { name: CHART_PROXY, value: {{ include "pg-replica.proxyService" . | quote }} }
+        {{- if include "pg-replica.generatedTlsSecret" . }}
+        - { name: CHART_POOLED_SSLMODE, value: verify-full }
+        {{- end }}
         {{- if include "pg-replica.repository" . }}
         - { name: CHART_BACKUPS, value: "on" }
         {{- end }}
