@@ -81,5 +81,5 @@ export function tlsParameters(view: NodeView, options: UriOptions, route: Route,
 }
 
 export function describeCaCopy({ sslrootcert = "~/.postgresql/root.crt" }: Tls): string {
-  return `copy ${sslrootcert} from a node to the same path on the client, or name another path with "pg_replica uri --sslrootcert"`;
+  return `copy ${sslrootcert} from a node to the same path on the client; if the application cannot read that path, as on a node, name another with "pg_replica uri --sslrootcert"`;
 }

@@ -37,6 +37,7 @@ test("with the cluster's CA on the host, the only URL verifies as much as the no
     assert.equal(text.match(/postgresql:/g)?.length, 1, text);
     assert.doesNotMatch(text, /does not verify/);
     assert.equal(text.includes("uselibpqcompat"), text.includes("verify-ca"));
+    assert.match(text, /Prisma Migrate.* sslmode=require&channel_binding=require/);
     return /\?(\S+)$/.exec(text)?.[1];
   };
   assert.equal(parameters({}, true), "sslmode=verify-full&sslrootcert=%2Fp%2Fca.crt");

@@ -47,6 +47,8 @@ function describeUrl(settings: ProxySettings, verification: Verification | null)
   if (containers !== undefined) lines.push(`Mount ${dirname(verification.caFile)} into them, at the same path.`);
   if (verifyingMode(host, verification) === "verify-ca")
     lines.push("For node-postgres and Prisma 7, append &uselibpqcompat=true.");
+  // Prisma's own engine silently takes the verifying modes for "prefer".
+  lines.push("For Prisma Migrate and Prisma 6, replace its parameters with sslmode=require&channel_binding=require.");
   return [...lines, url];
 }
 
