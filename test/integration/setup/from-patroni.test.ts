@@ -42,8 +42,8 @@ esac`;
 
 /** Kills the command as soon as it reports that it has begun this step. */
 function killedAt(command: string, step: string): string {
-  return `${command} > /run/output 2>&1 &
-    until grep -q '^${step}' /run/output; do kill -0 $! || { cat /run/output; exit 1; }; sleep 0.01; done
+  return `exec 3< <(exec ${command} 2>&1)
+    until [[ $line == '${step}'* ]]; do read -r line <&3; echo "$line"; done
     kill -KILL $!; wait $! || true`;
 }
 
@@ -179,6 +179,20 @@ withMachines("setup --from-patroni", () => {
         `mkdir -p /run/systemd/system; cat > /run/bin/systemctl <<'END'\n${systemctl}\nEND\nchmod 755 /run/bin/systemctl`,
       );
       const move = "pg_replica setup --from-patroni --yes";
+      // The first attempt is given up after it has changed the server's files.
+      await a.run(killedAt(move, "stopping Patroni"));
+      await a.run("systemctl stop patroni.service");
+      await a.waitForCommand("! pgrep -f '^[^ ]*python3 .*/patroni '");
+      const undo = page.block("rm -r").split("\n").slice(0, 2).join("\n");
+      await a.run(`cd $(dirname ${await a.sql("SHOW config_file")}); PGDATA=${pgdata}; ${undo}
+        systemctl start patroni.service; ${startPatroni}`);
+      await a.waitForCommand(`curl -skf https://${a.address}:8008/primary`);
+      await a.run(`${patronictl} resume --wait`);
+      await waitForPatroni([b, c]);
+      const leftovers =
+        "SELECT count(*) FROM pg_file_settings WHERE name ~ '^pg_replica' OR setting ~ 'pg_replica(_adopted|$)'";
+      assert.equal(await a.sql(leftovers), "0");
+
       for (const step of ["pausing Patroni", "disabling Patroni", "adopting data directory"]) {
         await a.run(killedAt(move, step));
         await application.waitForCommits();
