@@ -23,11 +23,15 @@ function isCarried(name: string): boolean {
 }
 
 /** The settings on the server's last command line, which the new service will not repeat. */
-export function carriedFromCommandLine(pgdata: string): Record<string, string> {
+export function lastCommandLine(pgdata: string): ReadonlyMap<string, string> {
   const commandLine = readFileIfThere(join(pgdata, "postmaster.opts")) ?? "";
   // Only pg_upgrade passes -b. It closes the socket to other users for as long as it runs.
-  if (commandLine.includes(' "-b"')) return {};
-  const settings = new Map(commandLineSettings(commandLine).filter(([name]) => isCarried(name)));
+  return new Map(commandLine.includes(' "-b"') ? [] : commandLineSettings(commandLine));
+}
+
+/** The part of `lastCommandLine` that an adoption writes to pg_replica.conf. */
+export function carriedFromCommandLine(pgdata: string): Record<string, string> {
+  const settings = new Map([...lastCommandLine(pgdata)].filter(([name]) => isCarried(name)));
   // Adoption would replace such a value with "*", although the configuration may name fewer addresses.
   if (isLocalOnly(settings.get("listen_addresses") ?? "")) settings.delete("listen_addresses");
   return Object.fromEntries(settings);

@@ -8,7 +8,7 @@ import {
 } from "../../control/durability/inherited-list.js";
 import { type Configured, writeIncludedSettings } from "../../postgres/config/settings.js";
 import { changeSettingsFile } from "../../postgres/formats/config-file.js";
-import { readPresentSettings } from "./adopt-access.js";
+import { lastCommandLine, readPresentSettings } from "./adopt-access.js";
 
 export const listSetting = "synchronous_standby_names";
 
@@ -20,7 +20,7 @@ export async function findInheritedList(
   place: Configured,
   chosen: Readonly<Record<string, string>>,
 ): Promise<InheritedList | null> {
-  const present = await readPresentSettings(place);
+  const present = new Map([...(await readPresentSettings(place)), ...lastCommandLine(place.pgdata)]);
   const value = (name: string) => chosen[name] ?? present.get(name) ?? "";
   return value("pg_replica.synchronous").toLowerCase() === "async" ? null : listToInherit(value(listSetting));
 }

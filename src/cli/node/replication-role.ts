@@ -37,7 +37,8 @@ export async function addReplicationRole(flags: NodeFlags, dsns: readonly string
   for (const dsn of flags.superuserDsn ? [flags.superuserDsn] : dsns) {
     try {
       await withConnection(dsn, options, async (client) => {
-        await client.query(["BEGIN", ...statements, "COMMIT"].join("; "));
+        // Commit locally, because the server's synchronous standbys may be gone.
+        await client.query(["BEGIN", "SET LOCAL synchronous_commit = local", ...statements, "COMMIT"].join("; "));
       });
       return;
     } catch (error) {

@@ -235,8 +235,13 @@ async function value(cluster: DemoCluster, name: string, statement: string): Pro
 }
 
 /** Starts a primary whose commits wait for `list`, and standbys that stream under their own names. */
-async function synchronousServers(t: TestContext, names: string[], list: string): Promise<DemoCluster> {
-  const cluster = await createCluster({ names, failoverTimeoutMs });
+async function synchronousServers(
+  t: TestContext,
+  names: string[],
+  list: string,
+  unused: string[] = [],
+): Promise<DemoCluster> {
+  const cluster = await createCluster({ names: [...names, ...unused], failoverTimeoutMs });
   t.after(() => cluster.destroy());
   const a = cluster.node("a");
   const primary = await initdb(a);
@@ -322,6 +327,66 @@ test("an adopted primary whose synchronous standby is gone waits, until the oper
   await waitForValue(cluster, "a", showList, "");
   await commit;
   await value(cluster, "a", "CREATE TABLE alone ()");
+});
+
+test("a list on the command line survives a repeated adoption of the running server, and then a crash", async (t) => {
+  const cluster = await synchronousServers(t, ["a"], "");
+  const a = cluster.node("a");
+  await value(cluster, "a", "SELECT count(pg_create_physical_replication_slot('s' || n)) FROM generate_series(1, 9) n");
+  await plainServer(a).stop();
+  await plainServer(a).start(["-c", "synchronous_standby_names=gone"]);
+  await appendFile(cluster.passfile, `*:*:*:${role}:${cluster.password}\n`);
+  const init = ["init", ...cluster.nodeArguments(a), "--replication-user", role, "--yes"];
+  for (const run of ["first", "second"]) {
+    const { code, text } = await pgReplica(cluster, ...init);
+    assert.equal(code, 0, text);
+    assert.match(text, /commits keep waiting for FIRST 1 \(gone\)/, run);
+  }
+  await plainServer(a).stop();
+  for (const table of ["before_crash", "after_crash"]) {
+    a.startHost();
+    await cluster.waitForPrimary(["a"]);
+    assert.equal(await value(cluster, "a", showList), "FIRST 1 (gone, pg_replica_adopted)");
+    assert.equal(await value(cluster, "a", "SHOW max_replication_slots"), "15");
+    const commit = value(cluster, "a", `CREATE TABLE ${table} ()`).catch(() => undefined);
+    await waitForValue(cluster, "a", waitingCommits, "1");
+    await a.killHost();
+    await commit;
+  }
+});
+
+test("a new member replaces a hung synchronous standby, and a running subscription misses no row", async (t) => {
+  const cluster = await synchronousServers(t, ["a", "b"], "b", ["new", "publisher"]);
+  const publisher = await initdb(cluster.node("publisher"));
+  publisher.configure({ wal_level: "logical" });
+  await publisher.start();
+  const publish = () => value(cluster, "publisher", "INSERT INTO fed SELECT count(*) FROM fed");
+  const source = `host=127.0.0.1 port=${publisher.port} user=${cluster.user} dbname=postgres passfile=${cluster.passfile}`;
+  for (const name of ["publisher", "a"]) await value(cluster, name, "CREATE TABLE fed (id int PRIMARY KEY)");
+  await value(cluster, "publisher", "CREATE PUBLICATION fed FOR TABLE fed");
+  await value(cluster, "a", `CREATE SUBSCRIPTION fed CONNECTION '${source}' PUBLICATION fed`);
+  await publish();
+  await waitForValue(cluster, "a", "SELECT count(*) FROM fed", "1");
+  await adopt(cluster, "a");
+  await publish();
+  await waitForValue(cluster, "a", "SELECT count(*) FROM fed", "2");
+
+  await waitForValue(cluster, "a", "SELECT sync_state FROM pg_stat_replication", "sync");
+  const receiver = Number(await value(cluster, "b", "SELECT pid FROM pg_stat_wal_receiver"));
+  process.kill(receiver, "SIGSTOP");
+  try {
+    const commit = value(cluster, "a", "CREATE TABLE confirmed_by_member ()");
+    await waitForValue(cluster, "a", waitingCommits, "1");
+    await publish();
+    await cluster.join("new", "a");
+    await waitForValue(cluster, "a", showList, "ANY 1 (pg_replica_2)");
+    await commit;
+  } finally {
+    process.kill(receiver, "SIGCONT");
+  }
+  // The clone began with the inherited list.
+  await waitForValue(cluster, "new", showList, "ANY 1 (pg_replica_1)");
+  await waitForValue(cluster, "new", "SELECT count(*) FROM fed", "3");
 });
 
 /** Moves the configuration files to their own directory, as on Debian. @returns the path of postgresql.conf */
