@@ -87,10 +87,14 @@ function withinLag(view: NodeView, query: ReplicaQuery): boolean {
 }
 
 export function isBalancedReplica(view: NodeView, query: ReplicaQuery): boolean {
-  const own = ownMember(view);
-  // Its indexes were built in the primary's order, so they can miss rows here.
-  const sortsDifferently = own?.mismatches?.some(({ facts }) => facts?.sortsDifferently);
-  return isReplica(view, query) && !view.self.tags.noloadbalance && own?.maintenance === undefined && !sortsDifferently;
+  return isReplica(view, query) && !view.self.tags.noloadbalance && !isWithheld(ownMember(view));
+}
+
+/** True if the member gets no reads, whatever its tags. */
+function isWithheld(member: MemberView | undefined): boolean {
+  // Its indexes were built in the primary's order, so they can miss rows there.
+  const sortsDifferently = member?.mismatches?.some(({ facts }) => facts?.sortsDifferently) === true;
+  return member?.maintenance !== undefined || member?.facts?.cannotServeReads === true || sortsDifferently;
 }
 
 /** Returns this node's member record. */
@@ -125,8 +129,8 @@ const isSynchronousReplica: HealthCheck = (view, query) => isQuorumReplica(view,
 
 /** If every standby confirms commits, they all match. A load balancer would otherwise have no server for this path. */
 const asynchronous: HealthCheck = (view, query) => {
-  const isOffered = ({ syncState, tags, maintenance }: MemberView) =>
-    syncState === "async" && !tags.noloadbalance && maintenance === undefined;
+  const isOffered = (member: MemberView) =>
+    member.syncState === "async" && !member.tags.noloadbalance && !isWithheld(member);
   return isBalancedReplica(view, query) && !(confirmsCommits(ownMember(view)) && view.members.some(isOffered));
 };
 

@@ -198,6 +198,8 @@ test("a standby that confirms commits passes /async only while no other standby 
   await expectCodes(beside({ syncState: "quorum" }), { "/async": 200 });
   await expectCodes(beside({ syncState: null }), { "/async": 200 });
   await expectCodes(beside({ syncState: "async", tags: { ...none, noloadbalance: true } }), { "/async": 200 });
+  const mismatches = [findingOf({ sortsDifferently: true }, warning("collation", "c", "", ""))];
+  await expectCodes(beside({ syncState: "async", mismatches }), { "/async": 200 });
 });
 
 test("liveness fails after one lease without a loop on the primary, after two on a standby", async () => {
