@@ -70,35 +70,44 @@ function anonymousEvent({ kind, text }: HistoryEntry): string {
 
 function anonymousOperation(operation: Operation): Operation {
   const { plan, requestedBy, canceledBy, reports, failure } = operation;
-  // The steps that replace the database run backup tools.
+  // The steps that replace the database run backup tools. Any step's warning or failure can quote a finding or a log.
   const quotesTools = definitionOf(plan).stagesData === true;
   const details = 'see "pg_replica operation show"';
   return {
     ...operation,
     requestedBy: anonymousRequester(requestedBy),
     ...(canceledBy !== undefined && { canceledBy: anonymousRequester(canceledBy) }),
-    reports: reports.map((report) =>
-      quotesTools
-        ? { messages: [], warnings: report.warnings.length > 0 ? [details] : [] }
-        : { ...report, messages: report.messages.map(withoutRequester) },
-    ),
-    ...(failure && quotesTools && { failure: { ...failure, message: details, hint: "" } }),
+    reports: reports.map(({ messages, warnings }) => ({
+      messages: quotesTools ? [] : messages.map(withoutRequester),
+      warnings: warnings.length > 0 ? [details] : [],
+    })),
+    ...(failure && { failure: { ...failure, message: details, hint: "" } }),
   };
 }
 
-/** The subjects of the checks whose findings can quote a parameter's value or a repository. */
+/** The checks whose findings can quote a parameter's value or a repository, and what each is about. */
 const quotingChecks = new Map<string, string>([
   ["archive", "the WAL archive"],
   ["archiver", "archiving"],
   ["backup", "backups"],
   ["config", "the configuration"],
   ["configuration", "the configuration"],
+  ["crash", "the time allowed for crash recovery"],
   ["hooks", "a hook"],
+  ["lag", "the limit on a failover's lag"],
+  ["memory", "the memory settings"],
+  ["pools", "the size of the pools"],
+  ["repair", "a repaired configuration file"],
+  ["resources", "the limits on slots, WAL senders or workers"],
+  ["restart", "the next start of the server"],
+  ["settings", "a setting"],
   ["upstream", "the upstream"],
+  ["workers", "the background workers"],
 ] satisfies Array<[CheckName, string]>);
 
+/** Keeps the subject, which is at most a parameter's name. The diagnosis, and so the metrics, depend on it. */
 function anonymousFinding(finding: Finding): Finding {
-  const subject = quotingChecks.get(finding.check);
-  if (subject === undefined) return finding;
-  return { ...finding, subject, publicProblem: finding.publicProblem ?? `there is a problem with ${subject}` };
+  const topic = quotingChecks.get(finding.check);
+  if (topic === undefined) return finding;
+  return { ...finding, publicProblem: finding.publicProblem ?? `there is a problem with ${topic}` };
 }

@@ -2,6 +2,7 @@
 // A repository that is taken over, fills up, loses files, and receives a damaged page.
 import assert from "node:assert/strict";
 import { chmodSync, closeSync, existsSync, openSync, readdirSync, rmSync, writeSync } from "node:fs";
+import { userInfo } from "node:os";
 import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -113,6 +114,35 @@ scenario("backup setup takes a backup if the repository in use has been emptied"
   for (const name of readdirSync(repository)) rmSync(join(repository, name), { recursive: true, maxRetries: 5 });
   assert.match(await succeed(cluster, "a", ...setup), /took full backup/);
 });
+
+scenario(
+  "an anonymous reader learns that the repository fails, but not where it is or who ran what",
+  async (cluster) => {
+    const read = async (path: string) => {
+      let text = "";
+      for await (const chunk of (await fetch(`http://127.0.0.1:${cluster.node("a").httpPort}${path}`)).body ?? []) {
+        text += Buffer.from(chunk).toString();
+        if (/event: state\n.*\n\n/.test(text)) break;
+      }
+      return text;
+    };
+    await succeed(cluster, "a", "config", "set", "work_mem=7777kB", "--yes");
+    chmodSync(repository, 0);
+    try {
+      assert.notEqual((await pgReplica(cluster, "a", "backup", "now")).code, 0);
+      await doctorReports(cluster, /did not complete/);
+      for (const path of ["/events", "/operations", "/config", "/metrics", "/cluster", "/history", "/patroni"]) {
+        const text = await read(path);
+        for (const secret of [directory, "7777kB", `${userInfo().username} on node`])
+          assert(!text.includes(secret), `${secret} in ${path}: ${text}`);
+      }
+      assert.match(await read("/metrics"), /^pg_replica_findings\{.*check="backup"/m);
+    } finally {
+      chmodSync(repository, 0o700);
+    }
+    await backUp(cluster);
+  },
+);
 
 scenario("the plan for another repository says which times are lost, and how to reach them", async (cluster) => {
   const { out, err } = await pgReplica(cluster, "a", ...setup, "--stanza", "next", "--dry-run");

@@ -52,6 +52,12 @@ const view = primaryView({
       reports: [{ messages: [`confirmed by ${requester}`], warnings: [] }],
     },
     {
+      ...newOperation(3, restart, requester, 0),
+      status: "failed",
+      reports: [{ messages: [], warnings: [value] }],
+      failure: { code: "not-ready", message: `invalid value "${value}"`, hint: value, isRefusal: true },
+    },
+    {
       ...newOperation(2, restore, requester, 0),
       status: "failed",
       reports: [{ messages: [cause], warnings: [cause] }],
@@ -59,8 +65,12 @@ const view = primaryView({
     },
   ],
   members: [
-    fakeMember(1, "a", { role: "primary", findings: [warning("backup", location, cause, cause)] }),
-    fakeMember(2, "b", { findings: [warning("configuration", "work_mem", `invalid value "${value}"`, "Correct it.")] }),
+    fakeMember(1, "a", { role: "primary", findings: [warning("backup", "repository", cause, cause)] }),
+    fakeMember(2, "b", {
+      findings: (["configuration", "settings", "memory", "restart", "resources", "lag"] as const).map((check) =>
+        warning(check, "config_file", `work_mem is "${value}"`, "Correct it."),
+      ),
+    }),
   ],
   backups: {
     location,
@@ -113,4 +123,12 @@ test("a reader with the HTTP token sees them", async () => {
   const text = await everything(true, { Authorization: `Bearer ${token}` });
   for (const planted of [requester, location, value, ...Object.values(events).slice(0, 6)])
     assert(text.includes(planted), planted);
+});
+
+test("anonymous metrics count the same findings, so an alert on a failing archive still fires", async () => {
+  const writes = { isConfigured: () => true, token: async () => token, command: assert.fail };
+  const app = createApp({ view: () => view, onRequestError: assert.fail, writes });
+  const findings = async (headers: Record<string, string>) =>
+    (await (await app.request("/metrics", { headers })).text()).match(/^pg_replica_findings\{.*/gm);
+  assert.deepEqual(await findings({}), await findings({ Authorization: `Bearer ${token}` }));
 });
