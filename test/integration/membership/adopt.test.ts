@@ -292,6 +292,11 @@ test("slots, subscriptions, prepared transactions, the archive and three copies 
   await adopt(cluster, "b");
   await waitForValue(cluster, "a", showList, "FIRST 2 (b, c, pg_replica_adopted, pg_replica_2)");
   await on("a")("CREATE TABLE confirmed_by_both ()");
+  // After a crash, commits need as many copies as before.
+  await cluster.node("a").killHost();
+  cluster.node("a").startHost();
+  assert.equal((await cluster.waitForPrimary(["a", "b"])).name, "a");
+  await waitForValue(cluster, "a", showList, "FIRST 2 (b, c, pg_replica_adopted, pg_replica_2)");
   await plainServer(cluster.node("c")).stop();
   const commit = on("a")("CREATE TABLE confirmed_by_members ()");
   await waitForValue(cluster, "a", waitingCommits, "1");
@@ -357,7 +362,7 @@ test("a list on the command line survives a repeated adoption of the running ser
 
 test("a new member replaces a hung synchronous standby, and a running subscription misses no row", async (t) => {
   const cluster = await synchronousServers(t, ["a", "b"], "b", ["new", "publisher"]);
-  const publisher = await initdb(cluster.node("publisher"));
+  const publisher = await plainServer(cluster.node("publisher")).initdb([], listening(cluster));
   publisher.configure({ wal_level: "logical" });
   await publisher.start();
   const publish = () => value(cluster, "publisher", "INSERT INTO fed SELECT count(*) FROM fed");
