@@ -1,4 +1,5 @@
 // The decisions of `setup --from-patroni`.
+// @tier release
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
