@@ -25,7 +25,7 @@ export const liveness: readonly Mutant[] = [
       "invariant lag-limit-holds",
       "A standby is promoted if no agent remembers the last primary.",
       "src/control/failover/election/loss.js",
-      { "whyLagIsUnproven(input, chosen.report)": "null" },
+      { "whyLagIsUnproven(input, chosen.report, hasAllOf)": "null" },
     ),
   ),
   exposedBy(

@@ -4,7 +4,6 @@
  * Enforces invariant lag-limit-holds.
  */
 import type { NodeId } from "../../raft/types.js";
-import { hasSet } from "../durability/rules.js";
 import { ageOfMissing } from "../peers/commit-history.js";
 import type { Gossip, Sighting } from "../peers/gossip.js";
 import type { ControlState } from "../state/control-state.js";
@@ -45,12 +44,15 @@ function ownSighting(input: EndInput): Sighting | undefined {
 /** This node's sighting, while an election needs it. */
 export function sightingGossip(input: EndInput): Pick<Gossip, "sighting"> {
   const { phase, durability } = input.state;
-  const sighting = phase.kind === "recruit" && !hasSet(durability) ? ownSighting(input) : undefined;
+  const sighting = phase.kind === "recruit" && durability.inForce === null ? ownSighting(input) : undefined;
   return sighting === undefined ? {} : { sighting };
 }
 
-/** Returns null if a node at `place` is known to be within the limit. Otherwise the text follows that node's name. */
-export function whyLagIsUnproven(input: LeaderInput, place: Place): string | null {
+/**
+ * Returns null if a node at `place` is known to be within the limit. Otherwise the text follows that node's name.
+ * @param hasAllOf whether that node is known to have all commits that another has
+ */
+export function whyLagIsUnproven(input: LeaderInput, place: Place, hasAllOf: (node: NodeId) => boolean): string | null {
   const { state, maximumLagOnFailover, maximumLagTimeMs = -1 } = input;
   const tenure = lastOpened(state);
   if (tenure === undefined || (maximumLagOnFailover < 0 && maximumLagTimeMs < 0)) return null;
@@ -62,6 +64,8 @@ export function whyLagIsUnproven(input: LeaderInput, place: Place): string | nul
   const verdicts = [...sightings.values()].map((history) => judgeLag(input, { lsn: endOf(history), history }, lsn));
   const excess = verdicts.find(({ tooFar }) => tooFar);
   if (excess !== undefined) return excess.text;
+  // That primary has returned. This matters if a successor was granted the lease but never opened.
+  if (hasAllOf(tenure.holder)) return null;
   const complete = completeAmong(input, tenure, sightings);
   if (complete.some((sighting) => boundsAge(input, tenure, sighting, lsn))) return null;
   const primary = `${nodeName(state, tenure.holder)}, the last primary`;

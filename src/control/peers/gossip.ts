@@ -211,7 +211,7 @@ export const coreGossipSchema = s.openObject({
   ),
   /** From the last primary: it has acknowledged commits under this token without flushing them. */
   unflushedUnder: s.optional(s.token),
-  /** During an election in asynchronous mode, for the lag limit. Absent before 0.10.0. */
+  /** During an election without the quorum guarantee, for the lag limit. Absent before 0.10.0. */
   sighting: s.optional(sightingSchema),
   /** From a node that cannot report a position yet. */
   walBound: s.optional(walBoundSchema),

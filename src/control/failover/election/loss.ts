@@ -1,6 +1,6 @@
 /** What a choice gives up: the lag limit of asynchronous mode, and the estimate that history records. */
 
-import { hasSet } from "../../durability/rules.js";
+import type { NodeId } from "../../../raft/types.js";
 import type { Loss, Recruit } from "../../state/promotion.js";
 import { tokensEqual } from "../../values/token.js";
 import type { LeaderInput } from "../decisions.js";
@@ -10,15 +10,20 @@ import { dataVoters } from "../presence.js";
 import { whyLagIsUnproven } from "../sightings.js";
 import { lastCommitOf } from "../wal-handover.js";
 import { type Admitted, type Candidate, candidatesAmong, hasAllWal } from "./evidence.js";
-import { hasEveryCommit } from "./suffice.js";
+import { hasEveryCommit, vouches } from "./suffice.js";
 
-/** Judges `chosen` by the lag limit, which an unknown lag exceeds. It does not apply in quorum mode or to a node that has every commit. */
+/**
+ * Judges `chosen` by the lag limit, which an unknown lag exceeds. It does not apply under the quorum guarantee or to a node that
+ * has every commit. A set alone is not enough, because its standbys may not have caught up yet.
+ */
 export function lagOf(input: LeaderInput, recruit: Recruit, admitted: Admitted, chosen: Candidate): LagVerdict {
-  const isExempt = admitted.lastPrimary === null || hasSet(input.state.durability) || hasEveryCommit(admitted, chosen);
+  const isExempt =
+    admitted.lastPrimary === null || input.state.durability.inForce !== null || hasEveryCommit(admitted, chosen);
   if (isExempt) return { tooFar: false, text: "" };
   const end = knownEnd(input, recruit, admitted);
   const known = judgeLag(input, end, sharedUpTo(input.state, end, chosen.report));
-  const unproven = known.tooFar ? null : whyLagIsUnproven(input, chosen.report);
+  const hasAllOf = (node: NodeId) => vouches(admitted, node, chosen);
+  const unproven = known.tooFar ? null : whyLagIsUnproven(input, chosen.report, hasAllOf);
   return unproven === null ? known : { tooFar: true, text: unproven };
 }
 

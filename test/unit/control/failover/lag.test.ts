@@ -8,9 +8,9 @@ import { whyNotElected } from "../../../../src/control/failover/waits.js";
 import { ageOfMissing } from "../../../../src/control/peers/commit-history.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { type Heard, hear } from "../../../../src/control/peers/heard.js";
-import type { Recruit } from "../../../../src/control/state/promotion.js";
+import type { Recruit, Report } from "../../../../src/control/state/promotion.js";
 import type { Token } from "../../../../src/control/values/token.js";
-import { gossip, leaderInput, position, quorumCluster, steadyCluster } from "../fixtures.js";
+import { beginSet, gossip, leaderInput, position, quorumCluster, steadyCluster } from "../fixtures.js";
 import { grantTo } from "../leader-fixtures.js";
 
 const megabyte = 1024 * 1024;
@@ -169,6 +169,38 @@ test("after a promotion that never opened, the limit applies to the commits of t
     const report = position({ token: cluster.first, lsn: lsn(megabytes * megabyte) });
     const reports = new Map([1, 3].map((id) => [id, report]));
     const heard = { gossip: listen(cluster.first, busy(60)), outageSinceMs: 63_000, firstReportMs: 0 };
+    const input = leaderInput(cluster.state, { ...byAge, ...heard, selfId: 3, reports });
+    return whyNotElected(input, cluster.state.phase as Recruit);
+  };
+  assert.equal(why(5900), null);
+  assert.match(String(why(100)), /lacks commits/);
+});
+
+test("if all agents restart after a promotion that never opened, the primary before it ends the wait", () => {
+  const cluster = steadyCluster();
+  grantTo(cluster, 2, cluster.first);
+  cluster.begin();
+  const why = (ofA: Report) => {
+    const reports = new Map([
+      [1, ofA],
+      [3, position({ token: cluster.first })],
+    ]);
+    const input = leaderInput(cluster.state, { ...byAge, selfId: 3, outageSinceMs: 0, firstReportMs: 0, reports });
+    return whyNotElected(input, cluster.state.phase as Recruit);
+  };
+  assert.match(String(why({ kind: "rejoining" })), forgotten);
+  assert.equal(why(position({ token: cluster.first })), null);
+});
+
+test("the limit still applies while quorum mode waits for the standbys to catch up", () => {
+  const cluster = steadyCluster();
+  cluster.apply({ type: "durabilityMode", mode: "quorum" });
+  const { first: token } = cluster;
+  beginSet(cluster, [1, 2, 3], 1);
+  cluster.begin();
+  const why = (megabytes: number) => {
+    const reports = new Map([2, 3].map((id) => [id, position({ token, lsn: lsn(megabytes * megabyte) })]));
+    const heard = { gossip: listen(token, busy(60)), outageSinceMs: 63_000, firstReportMs: 0 };
     const input = leaderInput(cluster.state, { ...byAge, ...heard, selfId: 3, reports });
     return whyNotElected(input, cluster.state.phase as Recruit);
   };
