@@ -188,6 +188,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
         : undefined,
     divergedWal: {
       keep: (divergence) => divergedWal.keep(join(pgdata, "pg_wal"), divergence),
+      retry: (token) => divergedWal.retry(join(pgdata, "pg_wal"), token),
       prune: async () => (divergedWal.mayHaveCopies ? divergedWal.prune() : []),
     },
     inspect: async <T>(text: string, values: readonly unknown[] = []) =>

@@ -61,5 +61,8 @@ export const restartNoteFile = "restart.json";
 /** In the state directory of a node without usable data. It names the source whose clone has failed on a checksum. */
 export const damagedSourceFile = "rejoin.damaged";
 
+/** In the state directory. It describes diverged WAL that a rejoin must keep but could not copy. */
+export const unkeptWalFile = "rejoin.unkept";
+
 /** In the state directory. The operator agrees to copy that source's damaged pages. */
 export const damageAcceptedFile = "rejoin.accept-damage";

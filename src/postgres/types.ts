@@ -114,7 +114,11 @@ export interface LocalServer {
   /** Undefined if the server does not archive. */
   readonly archivedTimelines?: Pick<ArchivedTimelines, "firstAnswer" | "newest" | "refresh" | "obstacleTo"> | undefined;
   /** See wal/diverged-wal.ts. */
-  readonly divergedWal?: { keep(divergence: Divergence): Promise<KeptWal | null>; prune(): Promise<string[]> };
+  readonly divergedWal?: {
+    keep(divergence: Divergence): Promise<KeptWal | null>;
+    retry(token: string): Promise<void>;
+    prune(): Promise<string[]>;
+  };
   /** Runs one short read-only query as a superuser. Values are returned as `to_json` renders them. */
   inspect: Inspect;
   /** Absent in the simulator, and without a server. */

@@ -6,6 +6,7 @@ import { describeError } from "../../control/errors.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { Member } from "../../control/state/member.js";
 import { type Finding, findingOf, restartBlocker, skipped, warning } from "../../control/values/findings.js";
+import { formatToken } from "../../control/values/token.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { LocalChecks } from "../../postgres/checks/local-checks.js";
 import { checkResources, readResourceUse } from "../../postgres/checks/resources.js";
@@ -13,7 +14,7 @@ import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkPeerLogin } from "../../postgres/client/peer-login.js";
 import { checkWayBack } from "../../postgres/cluster-config/way-back.js";
 import type { LocalServer } from "../../postgres/types.js";
-import { checkDivergedWal } from "../../postgres/wal/diverged-wal.js";
+import { checkDivergedWal, checkUnkeptWal } from "../../postgres/wal/diverged-wal.js";
 import { certificateEndMs, describeExpiry, type TlsFiles } from "../../transport/credentials.js";
 import { parseCertificates } from "../../transport/pki.js";
 import type { ReadinessProbes } from "../environment.js";
@@ -48,7 +49,15 @@ export function createProbes(
       const setting = (name: string) => values.get(`pg_replica.${name}`) ?? "";
       const own = [...checkIdentity(config(), setting), ...(await checkCredentials(config(), setting))];
       const shares = await checkShares();
-      const lostWal = await checkDivergedWal(config().stateDir).catch((error: unknown) => [skipped("loss", error)]);
+      const { stateDir, nodeId } = config();
+      const token = state()?.current;
+      const walChecks = [
+        checkDivergedWal(stateDir),
+        token ? checkUnkeptWal(stateDir, formatToken(token), nodeId) : Promise.resolve([]),
+      ];
+      const lostWal = await Promise.all(
+        walChecks.map((check) => check.catch((error: unknown) => [skipped("loss", error)])),
+      );
       const isServerUp = () =>
         server.inspect("SELECT").then(
           () => true,
@@ -60,7 +69,7 @@ export function createProbes(
         skipped("settings", error),
       ]);
       return {
-        findings: [...found, ...advice, ...lostWal],
+        findings: [...found, ...advice, ...lostWal.flat()],
         hbaText,
         hasPriorityTag: /failover_priority/i.test(setting("tags")),
       };

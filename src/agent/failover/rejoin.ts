@@ -5,7 +5,7 @@
 
 import { describeError } from "../../control/errors.js";
 import type { RepairCause } from "../../control/failover/decisions.js";
-import { discardsNoCommits, type LossClaim } from "../../control/failover/lineage/loss.js";
+import { discardsNoCommits, type LossClaim, unkeptWalAdvice } from "../../control/failover/lineage/loss.js";
 import {
   checksBeforeRejoin,
   isRequested,
@@ -20,7 +20,7 @@ import type { Member } from "../../control/state/member.js";
 import { promotionOf } from "../../control/state/queries.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
-import { formatToken, newerToken, tokensEqual } from "../../control/values/token.js";
+import { formatToken, tokensEqual } from "../../control/values/token.js";
 import type { RejoinNote } from "../../postgres/prepare/index.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { isFullDisk } from "../../storage/index.js";
@@ -63,6 +63,8 @@ const connectMs = 5000;
 const checkSourceAgainMs = 1000;
 /** Interval between checks of whether a failed re-clone could now succeed. Each reads the directories of both nodes. */
 const checkCloneAgainMs = 5000;
+/** Interval between attempts to keep diverged WAL. */
+const keepWalAgainMs = 10_000;
 /**
  * For this long after the agent's start, an obstacle is not logged as a warning. It may only mean that the gossip about
  * the source's volumes has not arrived yet.
@@ -82,6 +84,7 @@ export class Rejoiner {
   readonly #startedAtMs: number;
   #lostDelayUnder: Token | null = null;
   #checkCloneAtMs = Number.NEGATIVE_INFINITY;
+  #keepWalAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: RejoinerOptions) {
     this.#options = options;
@@ -139,7 +142,7 @@ export class Rejoiner {
     };
   }
 
-  #passes(check: RejoinCheck, { primary }: RejoinAction): boolean | Promise<boolean> {
+  #passes(check: RejoinCheck, { primary, token }: RejoinAction): boolean | Promise<boolean> {
     const { log, network, postponePoll } = this.#options;
     switch (check) {
       case "trusted-source":
@@ -149,6 +152,8 @@ export class Rejoiner {
       case "retry-delay":
         log.debug("the last rejoin found no source; waiting before the next attempt");
         return false;
+      case "kept-wal":
+        return this.#hasKeptWal(token);
       case "volumes":
         return this.#hasVolumes(primary.name);
       case "source-is-primary":
@@ -168,8 +173,24 @@ export class Rejoiner {
   async #discardsNoCommits(target: Token): Promise<boolean> {
     const { server, record, serverMonitor, state } = this.#options;
     const relaxed = (await server.relaxedToken?.()) ?? null;
-    const own = newerToken(newerToken(serverMonitor.last?.markerToken ?? null, record.pointedAt), record.promotedUnder);
-    return discardsNoCommits(state(), target, own, relaxed);
+    const { markerToken: marker = null, timeline = null } = serverMonitor.last ?? {};
+    const { pointedAt, promotedUnder } = record;
+    return discardsNoCommits(state(), target, { marker, timeline, pointedAt, promotedUnder }, relaxed);
+  }
+
+  /** Repeats a copy of diverged WAL that has failed. The server keeps running meanwhile, because `prepare` would only give up again. */
+  async #hasKeptWal(token: Token): Promise<boolean> {
+    const { server, clock, selfName, unlessUrgent } = this.#options;
+    if (clock.now() < this.#keepWalAtMs) return false;
+    if (server.divergedWal === undefined || (await unlessUrgent(this.#discardsNoCommits(token)))) return true;
+    const why = await unlessUrgent(server.divergedWal.retry(formatToken(token)).then(() => null, describeError));
+    if (typeof why === "string") {
+      this.#keepWalAtMs = clock.now() + keepWalAgainMs;
+      const text = `could not keep the WAL that this rejoin discards: ${why}. ${unkeptWalAdvice(selfName)}`;
+      this.#problems.warn(text, text.replace(/\d+ MB/g, ""));
+      this.recloneGuard.withdraw();
+    }
+    return why === null;
   }
 
   async #reportLostDelay(token: Token, source: string): Promise<void> {

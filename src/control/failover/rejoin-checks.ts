@@ -39,6 +39,8 @@ const rules = {
   "known-facts": (input) => isGuarded(input) && needsReclone(input),
   // 2. A retry must wait. This check always fails, so the attempt is put off for as long as the rule applies.
   "retry-delay": (input) => isRetry(input) && input.uptimeMs < retryRejoinMs,
+  // If `prepare` gave up because it could not keep the diverged WAL, that copy must succeed first.
+  "kept-wal": (input) => isRetry(input) && !isRequested(input),
   // 3. Neither node may lack a volume, unless an operator asked for the re-clone.
   volumes: ({ isRecloneAsked }) => !isRecloneAsked,
 

@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
+import { unkeptWalAdvice } from "../../control/failover/lineage/loss.js";
 import { describeKeptWal } from "../../control/state/history-texts.js";
 import { formatLsn } from "../../control/values/lsn.js";
 import { isFullDisk } from "../../storage/errors.js";
@@ -10,10 +11,10 @@ import type { RejoinIntent } from "../start-orders.js";
 import { DivergedWal, writtenSegments } from "../wal/diverged-wal.js";
 import { readHistory, withoutUnreached } from "../wal/timeline-history.js";
 import { releaseLeftovers } from "./archive.js";
-import { findDivergence } from "./divergence.js";
+import { findDivergence, type Lineage } from "./divergence.js";
 import { PrepareError } from "./errors.js";
 import type { Rejoin } from "./rejoin.js";
-import { readSourceWal, type Source } from "./source.js";
+import { readSourceLineage, readSourceWal, type Source } from "./source.js";
 import type { PrepareOptions } from "./types.js";
 
 /**
@@ -29,8 +30,7 @@ export async function keepDivergedWal(rejoin: Rejoin, intent: RejoinIntent, sour
     const directory = join(data, "pg_wal");
     const timeline = (await writtenSegments(directory)).reduce((last, { name }) => Math.max(last, timelineOf(name)), 1);
     const own = { timeline, history: withoutUnreached(readHistory(data, timeline)) };
-    const theirs = { timeline: source.timeline, history: (await readSourceWal(source)).history };
-    const divergence = findDivergence(own, theirs, intent.sharedTimeline ?? timeline);
+    const divergence = findDivergence(own, await lineageOf(source), intent.sharedTimeline ?? timeline);
     if (divergence === null) return;
     const fromLsn = formatLsn(divergence);
     const kept = await new DivergedWal(rejoin.stateDir).keep(directory, {
@@ -43,9 +43,21 @@ export async function keepDivergedWal(rejoin: Rejoin, intent: RejoinIntent, sour
   } catch (error) {
     const failure = `could not keep the WAL that this rejoin discards: ${describeError(error)}`;
     if (mayExpire || intent.isRequested) return rejoin.options.log("warning", failure);
-    const advice = `That WAL may hold acknowledged commits, so this node keeps its data and tries again. To give those commits up, run "pg_replica reinit ${intent.node ?? "NODE"}"`;
-    throw new PrepareError("PREPARE_SOURCE_NOT_READY", `${failure}. ${advice}`, { cause: error });
+    if (error instanceof PrepareError) throw error;
+    const message = `${failure}. ${unkeptWalAdvice(intent.node ?? "NODE")}`;
+    throw new PrepareError("PREPARE_SOURCE_NOT_READY", message, { cause: error });
   }
+}
+
+/** A rewind reads the history with SQL. A re-clone must do without, because its source may be a standby or lack the grants. */
+function lineageOf(source: Source): Promise<Lineage> {
+  return readSourceWal(source)
+    .then(({ history }) => ({ timeline: source.timeline, history }))
+    .catch(() => readSourceLineage(source))
+    .catch((cause: unknown) => {
+      const message = `could not read the timeline history of ${source.node}: ${describeError(cause)}`;
+      throw new PrepareError("PREPARE_SOURCE_NOT_READY", message, { cause });
+    });
 }
 
 type Place = Pick<PrepareOptions, "pgdata" | "log"> & { readonly stateDir: string };

@@ -13,6 +13,7 @@ import { ConninfoError, describeConninfo, expandHosts } from "../client/conninfo
 import { timelineName } from "../formats/wal-chain.js";
 import { stallLimitOf } from "../os/stall-guard.js";
 import type { RejoinIntent } from "../start-orders.js";
+import type { Lineage } from "./divergence.js";
 import { PrepareError } from "./errors.js";
 
 /** A primary of this cluster, as last queried. */
@@ -270,6 +271,18 @@ export async function seesInSpace(source: Source, name: string): Promise<boolean
 /** Returns the source's WAL file names, history file and current position. */
 export async function readSourceWal(source: Source): Promise<SourceWal> {
   return connected(source, (client) => readWalOf(client, source.timeline));
+}
+
+/** Reads the timeline history by replication commands, which need no grants and also work on a standby. */
+export function readSourceLineage({ dsn }: Pick<Source, "dsn">): Promise<Lineage> {
+  const options = { application_name: "pg_replica prepare", query_timeout: answerTimeoutMs, replication: "true" };
+  return withConnection(dsn, options, async (client) => {
+    const timeline = Number((await oneRow<{ timeline: string }>(client, "IDENTIFY_SYSTEM")).timeline);
+    if (timeline === 1) return { timeline, history: "" };
+    // PostgreSQL 13 declares the content as bytea.
+    const { content } = await oneRow<{ content: string | Buffer }>(client, `TIMELINE_HISTORY ${timeline}`);
+    return { timeline, history: String(content) };
+  });
 }
 
 export interface SourceWal {

@@ -9,7 +9,7 @@ import { maxLargeFileBytes } from "../../storage/limited-read.js";
 import type { Layout } from "../directory/layout.js";
 import { layoutSchema } from "../directory/layout.js";
 import { readControlFile } from "../formats/control-file.js";
-import { damageAcceptedFile, damagedSourceFile, holdFile, type RejoinIntent } from "../start-orders.js";
+import { damageAcceptedFile, damagedSourceFile, holdFile, type RejoinIntent, unkeptWalFile } from "../start-orders.js";
 import type { Kept } from "./journal.js";
 import { journalPath, keptFor, readJournal, removeJournal } from "./journal.js";
 import { readStateFile } from "./state-file.js";
@@ -76,13 +76,14 @@ export function writeIntent(stateDir: string, intent: RejoinIntent): void {
 /** Forgets the progress of a rejoin or swap whose data is gone. */
 export function abandonRejoin(stateDir: string): void {
   removeJournal(stateDir);
-  for (const name of [rewindFile, postponedFile]) removeFileDurably(join(stateDir, name));
+  for (const name of [rewindFile, postponedFile, unkeptWalFile]) removeFileDurably(join(stateDir, name));
   forgetDamagedSource(stateDir);
 }
 
 /** Forgets a rejoin from which a swap has taken over the journal. */
 export function dropRejoin(stateDir: string): void {
-  for (const name of [intentFile, rewindFile, postponedFile, layoutFile]) removeFileDurably(join(stateDir, name));
+  for (const name of [intentFile, rewindFile, postponedFile, unkeptWalFile, layoutFile])
+    removeFileDurably(join(stateDir, name));
   forgetDamagedSource(stateDir);
 }
 
@@ -247,7 +248,7 @@ export function clearState(stateDir: string, kept: Kept | undefined, step: (name
   removeRewindRecord(stateDir);
   forgetDamagedSource(stateDir);
   if (kept === undefined) removeFileDurably(join(stateDir, ownCheckpointFile));
-  if (kept !== "given-up") removeFileDurably(join(stateDir, postponedFile));
+  if (kept !== "given-up") for (const name of [postponedFile, unkeptWalFile]) removeFileDurably(join(stateDir, name));
   leaveNote(stateDir, kept ?? "complete");
   step("intent-removed");
   removeJournal(stateDir);

@@ -3,19 +3,25 @@
  * removes it. Any other is subject to limits. Hard links would not do, because PostgreSQL and pg_rewind overwrite segments in place.
  */
 
-import { constants, existsSync, readdirSync, statSync } from "node:fs";
-import { chmod, copyFile, mkdir, open, readdir, rename, stat, statfs } from "node:fs/promises";
+import { createHash } from "node:crypto";
+import { constants, createReadStream, existsSync, readdirSync, statSync } from "node:fs";
+import { chmod, copyFile, mkdir, open, readdir, rename, stat, statfs, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
+import * as v from "valibot";
+import { describeError } from "../../control/errors.js";
+import { divergedWalDirectory, unkeptWalAdvice } from "../../control/failover/lineage/loss.js";
 import type { KeptWal } from "../../control/state/history-texts.js";
 import { type Finding, warning } from "../../control/values/findings.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import { removeTree } from "../../storage/deletion.js";
 import { absentIsNull } from "../../storage/disk.js";
+import { removeFileDurably } from "../../storage/durable-file.js";
+import { readText } from "../../storage/limited-read.js";
 import { viewOf } from "../formats/bytes.js";
 import { isSegmentName, segmentOf, timelineName, timelineOf } from "../formats/wal-chain.js";
 import { longHeaderBytes, pageAddress } from "../formats/wal-page.js";
+import { unkeptWalFile } from "../start-orders.js";
 import { usableBytes } from "../volumes/wal-volume.js";
 
 export interface Divergence {
@@ -51,6 +57,10 @@ const defaultLimits: DivergedWalLimits = {
 
 const unfinishedSuffix = ".tmp";
 const expiringSuffix = ".expiring";
+/** An unfinished copy that has not gained a segment for this long is no longer being written. */
+const abandonedMs = 600_000;
+
+const noteSchema = v.object({ token: v.string(), timeline: v.number(), fromLsn: v.string(), why: v.string() });
 
 const isExpendable = (name: string) => name.endsWith(expiringSuffix) || name.endsWith(unfinishedSuffix);
 
@@ -62,6 +72,7 @@ export interface Segment {
 
 export class DivergedWal {
   readonly #root: string;
+  readonly #notePath: string;
   readonly #limits: DivergedWalLimits;
   #shortSinceMs: number | null = null;
   #wasEmpty = false;
@@ -71,6 +82,7 @@ export class DivergedWal {
 
   constructor(stateDir: string, limits: Partial<DivergedWalLimits> = {}) {
     this.#root = join(stateDir, divergedWalDirectory);
+    this.#notePath = join(stateDir, unkeptWalFile);
     this.#limits = { ...defaultLimits, ...limits };
   }
 
@@ -80,9 +92,29 @@ export class DivergedWal {
    * @throws if not all segments could be kept, or not even one of WAL that may expire
    */
   keep(walDirectory: string, divergence: Divergence): Promise<KeptWal | null> {
-    const kept = this.#keeping.then(() => this.#keep(walDirectory, divergence));
+    const kept = this.#keeping.then(() => this.#keepOrNote(walDirectory, divergence));
     this.#keeping = kept.catch(() => undefined);
     return kept;
+  }
+
+  /** Repeats the call of `keep` that has failed under this token, in any process. Does nothing if there was none. */
+  async retry(walDirectory: string, token: string): Promise<void> {
+    const note = await readNote(this.#notePath);
+    if (note?.token === token) await this.keep(walDirectory, { ...note, mayExpire: false });
+  }
+
+  async #keepOrNote(walDirectory: string, divergence: Divergence): Promise<KeptWal | null> {
+    try {
+      const kept = await this.#keep(walDirectory, divergence);
+      removeFileDurably(this.#notePath);
+      return kept;
+    } catch (error) {
+      const { mayExpire, ...place } = divergence;
+      const note = `${JSON.stringify({ ...place, why: describeError(error) })}\n`;
+      // Without the note, as on a volume that is quite full, the rejoin is merely repeated as a whole.
+      if (!mayExpire) await writeFile(this.#notePath, note, { mode: 0o600 }).catch(() => undefined);
+      throw error;
+    }
   }
 
   async #keep(walDirectory: string, { token, timeline, fromLsn, mayExpire }: Divergence): Promise<KeptWal | null> {
@@ -92,7 +124,8 @@ export class DivergedWal {
     const [first] = segments;
     if (first === undefined) return null;
     this.#hasKept = true;
-    const lasting = join(this.#root, `${token}-${timelineName(timeline)}-${fromLsn.replace("/", "_")}`);
+    const place = `-${timelineName(timeline)}-${fromLsn.replace("/", "_")}`;
+    const lasting = (await this.#findCopy(walDirectory, segments, place)) ?? join(this.#root, token + place);
     const path = mayExpire && !existsSync(lasting) ? lasting + expiringSuffix : lasting;
     if (!existsSync(path)) await this.#copy(walDirectory, segments, path, mayExpire);
     const kept = await readdir(path);
@@ -100,6 +133,20 @@ export class DivergedWal {
       path,
       isComplete: first.startLsn <= parseLsn(fromLsn) && segments.every(({ name }) => kept.includes(name)),
     };
+  }
+
+  /**
+   * Finds a lasting copy of these segments, whatever its token. If the primary changes before the rejoin, there may be no room
+   * for another. The last segment is compared, because two promotions can give different WAL the same timeline.
+   */
+  async #findCopy(walDirectory: string, segments: readonly Segment[], place: string): Promise<string | null> {
+    const last = segments.at(-1)?.name ?? "";
+    for (const name of (await absentIsNull(readdir(this.#root))) ?? []) {
+      const path = join(this.#root, name);
+      if (!name.endsWith(place) || !segments.every((segment) => existsSync(join(path, segment.name)))) continue;
+      if ((await digestOf(join(path, last))) === (await digestOf(join(walDirectory, last)))) return path;
+    }
+    return null;
   }
 
   async #copy(walDirectory: string, segments: readonly Segment[], path: string, mayExpire: boolean): Promise<void> {
@@ -177,17 +224,18 @@ export class DivergedWal {
     return this.prune((await stat(path)).dev === (await stat(this.#root)).dev ? Number.POSITIVE_INFINITY : 0);
   }
 
-  /** The copies that may expire, oldest first. */
+  /** The copies that may expire or were abandoned, oldest first. */
   async #copies(): Promise<Array<{ readonly path: string; readonly bytes: number; readonly atMs: number }>> {
     const copies = [];
     for (const entry of (await absentIsNull(readdir(this.#root, { withFileTypes: true }))) ?? []) {
-      if (!entry.isDirectory() || !entry.name.endsWith(expiringSuffix)) continue;
+      if (!entry.isDirectory() || !isExpendable(entry.name)) continue;
       const path = join(this.#root, entry.name);
       const names = ((await absentIsNull(readdir(path))) ?? []).filter(isSegmentName);
       const [directory, segment] = await Promise.all(
         [path, join(path, names[0] ?? "")].map((file) => absentIsNull(stat(file))),
       );
-      if (directory) copies.push({ path, bytes: names.length * (segment?.size ?? 0), atMs: directory.mtimeMs });
+      if (!directory || (path.endsWith(unfinishedSuffix) && Date.now() - directory.mtimeMs < abandonedMs)) continue;
+      copies.push({ path, bytes: names.length * (segment?.size ?? 0), atMs: directory.mtimeMs });
     }
     return copies.sort((a, b) => a.atMs - b.atMs);
   }
@@ -221,6 +269,26 @@ export async function checkDivergedWal(stateDir: string): Promise<Finding[]> {
     const fix = `Read it with pg_waldump. It is kept until you move it out of the state directory, on that node: mv '${path.replaceAll("'", "'\\''")}' DESTINATION`;
     return warning("loss", name, problem, fix);
   });
+}
+
+/** Reports that the rejoin under `token` waits, because `node` could not keep its diverged WAL. */
+export async function checkUnkeptWal(stateDir: string, token: string, node: string): Promise<Finding[]> {
+  const note = await readNote(join(stateDir, unkeptWalFile));
+  if (note?.token !== token) return [];
+  const problem = `the rejoin waits, because the node could not keep its WAL past ${note.fromLsn}: ${note.why}`;
+  return [warning("reclone", "diverged WAL", problem, `Correct that. ${unkeptWalAdvice(node)}.`)];
+}
+
+/** Returns null if the note is missing, or was cut off by a crash or a full volume. */
+async function readNote(path: string): Promise<v.InferOutput<typeof noteSchema> | null> {
+  const result = v.safeParse(v.pipe(v.string(), v.parseJson(), noteSchema), await absentIsNull(readText(path)));
+  return result.success ? result.output : null;
+}
+
+async function digestOf(path: string): Promise<string> {
+  const hash = createHash("sha256");
+  for await (const chunk of createReadStream(path)) hash.update(chunk);
+  return hash.digest("hex");
 }
 
 /** The segments that hold WAL, in its order. */

@@ -15,6 +15,7 @@ import { Pages, visitRecords } from "../../../src/postgres/formats/record-scan.j
 import { isSegmentName } from "../../../src/postgres/formats/wal-chain.js";
 import { kindOf, preparedXid } from "../../../src/postgres/formats/wal-record.js";
 import { findReplayHazard } from "../../../src/postgres/prepare/rewind-hazards.js";
+import { readSourceLineage } from "../../../src/postgres/prepare/source.js";
 import { maintainSlots } from "../../../src/postgres/replication/slots.js";
 import { major, temporaryDirectory } from "../../harness/installation.js";
 import { caughtUp, diverge, makeStandby, RejoinServer, segmentsToArchiveAgain, startsAndStreams } from "./servers.js";
@@ -140,6 +141,27 @@ test("a new primary retains the last common checkpoint for a member that has rem
   assert.equal(result.action, "rewound", result.text);
   assert(readFileSync(path(a, common)).equals(readFileSync(path(b, common))));
   await startsAndStreams(a, b);
+});
+
+test("a diverged node is re-cloned from a standby leader, and keeps its WAL", async (t) => {
+  const { a, b, c } = await startPair(t);
+  await diverge(a, b, "standby leader");
+  await makeStandby(c, b, "");
+  await a.ask(c, { method: "rebuild", inStandbyCluster: true });
+  const result = await a.prepare();
+  assert.equal(result.action, "rebuilt", result.text);
+  assert.match(result.text, /keeps its WAL past/);
+});
+
+test("a role without the grants for a rewind can read the source's timeline history", async (t) => {
+  const { a, b } = await startPair(t);
+  await diverge(a, b, "no grants");
+  await b.query(`CREATE ROLE copier LOGIN REPLICATION`);
+  const dsn = withParameters(b.dsn, { user: "copier" });
+  assert.deepEqual(await readSourceLineage({ dsn }), {
+    timeline: 2,
+    history: readFileSync(path(b, "00000002.history"), "utf8"),
+  });
 });
 
 const positionOf = async (server: RejoinServer) =>

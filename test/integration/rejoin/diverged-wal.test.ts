@@ -94,11 +94,19 @@ scenario(
     const advice = `To give those commits up, run "pg_replica reinit ${other}"`;
     await waitFor("the refusal", async () => (await log()).includes(advice) || "not yet", deadlineMs);
     assert.doesNotMatch(await log(), /ready to start as a standby/);
+    const doctor = async () => (await pgReplica(cluster, primary, "doctor", "--format", "json")).out;
+    const isReported = async () =>
+      /the rejoin waits, because the node could not keep/.test(await doctor()) || "not yet";
+    await waitFor("the finding", isReported, deadlineMs);
+    // The agent repeats the copy, and leaves the server running.
+    await waitFor("the repetition", async () => (await log()).split(advice).length > 2 || "not yet", deadlineMs);
+    assert.equal((await log()).match(/postponing the rejoin/g)?.length, 1, await log());
 
     const reinit = async () => (await pgReplica(cluster, primary, "reinit", other, "--yes")).code === 0 || "not yet";
     await waitFor("the node to accept reinit", reinit, deadlineMs);
     await waitFor("the re-clone", async () => /ready to start as a standby/.test(await log()) || "not yet", deadlineMs);
     await cluster.waitForHealthy(deadlineMs);
     rmSync(obstacle);
+    assert.doesNotMatch(await doctor(), /the rejoin waits/);
   },
 );

@@ -87,7 +87,7 @@ export function markerOf(
   return hasLeftRecovery && mayHaveOpened && state.durability.inForce === null ? newest.token : newest.parent;
 }
 
-function newestOf({ marker, pointedAt, promotedUnder }: Omit<Branch, "replayLsn" | "timeline">): Token | null {
+export function newestOf({ marker, pointedAt, promotedUnder }: Omit<Branch, "replayLsn" | "timeline">): Token | null {
   return newerToken(newerToken(marker, pointedAt), promotedUnder);
 }
 

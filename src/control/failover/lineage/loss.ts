@@ -12,7 +12,7 @@ import { compareLsn, lsnDifference } from "../../values/lsn.js";
 import type { Token } from "../../values/token.js";
 import { compareTokens, formatToken, tokensEqual } from "../../values/token.js";
 import { mayHaveLostCommits } from "../../view/losses.js";
-import { type Branch, chainOf, divergencePoint } from "./lineage.js";
+import { type Branch, chainOf, divergencePoint, markerOf, newestOf, timelineBeforeManualPromotion } from "./lineage.js";
 
 /** What a replaced primary reports about the end of its WAL before it follows or rejoins. */
 export interface LossClaim {
@@ -75,15 +75,19 @@ export function claimLoss(state: ControlState, target: Token, self: NodeId, bran
 /**
  * Whether the WAL that a node discards in order to follow `target` is known to hold no acknowledged commit. That is so if
  * no failover since the two histories parted has lost one.
- * @param own the newest promotion that the node has followed or held
  * @param relaxed the promotion under which this node acknowledged commits that were exempt from quorum mode
  */
 export function discardsNoCommits(
   state: ControlState,
   target: Token,
-  own: Token | null,
+  branch: Omit<Branch, "replayLsn">,
   relaxed: Token | null,
 ): boolean {
+  // The log knows nothing of what a server has committed after a manual promotion.
+  if (timelineBeforeManualPromotion(state, branch) !== null) return false;
+  // Go by the timeline, because a standby that already points at `target` can be past its switch point.
+  const newest = newestOf(branch);
+  const own = markerOf(state, newest, branch.timeline) ?? newest;
   if (own === null || compareTokens(own, target) >= 0) return false;
   const continued = chainOf(state, target).tokens;
   const shared = chainOf(state, own).tokens.find((token) => continued.some((other) => tokensEqual(token, other)));
@@ -128,6 +132,11 @@ export function loss(state: ControlState, command: CommandOf<"loss">, place: Pla
  * with this prefix out of base backups and rewinds.
  */
 export const divergedWalDirectory = "pgsql_tmp.diverged";
+
+/** Follows the reason why a node could not keep WAL that may hold acknowledged commits. */
+export function unkeptWalAdvice(node: string): string {
+  return `That WAL may hold acknowledged commits, so the node keeps its data and tries again. To give those commits up, run "pg_replica reinit ${node}"`;
+}
 
 /**
  * Returns the sentence that says where the lost WAL was kept. The location comes in a notice before the `loss` entry.

@@ -42,6 +42,7 @@ class FormerPrimary extends ScriptedNode {
   whyNoPrimary: string | null = null;
   whyNotClonable: string | null = null;
   whyNoRejoin: string | null = null;
+  whyNoCopy: string | null = null;
   lostCommits = 3;
   hasRelaxedCommits = false;
   /** True if the reconciler has a more urgent action, so that it waits for nothing. */
@@ -88,6 +89,9 @@ class FormerPrimary extends ScriptedNode {
         relaxedToken: async () => (this.hasRelaxedCommits ? this.loss.lost : null),
         divergedWal: {
           keep: () => this.step("keep WAL").then(() => ({ path: "/kept", isComplete: true })),
+          retry: async () => {
+            if (this.whyNoCopy !== null) throw new Error(this.whyNoCopy);
+          },
           prune: hang,
         },
       },
@@ -126,20 +130,25 @@ const reclone = { method: "rebuild" } as const;
 const failedReclone = { wasGivenUp: true, hasRecloneFailed: true };
 const ofRewind: RejoinCheck[] = ["trusted-source", "volumes", "source-is-primary"];
 const ofReclone: RejoinCheck[] = ["trusted-source", "known-facts", "volumes", "source-is-primary"];
-const afterFailedReclone: RejoinCheck[] = [...ofReclone, "source-can-be-cloned", "turn"];
+const ofRetry: RejoinCheck[] = ["kept-wal", "volumes", "source-is-primary"];
+const afterFailedReclone: RejoinCheck[] = ["trusted-source", "known-facts", ...ofRetry, "source-can-be-cloned", "turn"];
 
 for (const [subject, input, checks] of [
   ["a restart", inputOf(restart), ["volumes", "source-listens"]],
-  ["a repeated restart", inputOf(restart, { wasGivenUp: true }), ["volumes", "source-is-primary"]],
+  ["a repeated restart", inputOf(restart, { wasGivenUp: true }), ofRetry],
   ["a restart that had turned into a re-clone", inputOf(restart, failedReclone), afterFailedReclone],
   ["a restart under a later token", inputOf(restart, { hasRecloneFailed: true }), ["volumes", "source-listens"]],
   ["a restart in a standby cluster", inputOf({ ...restart, otherSources: [] }), ["volumes"]],
   ["a rewind", inputOf({}), ofRewind],
   ["a rewind of a node that was never promoted", inputOf({ unpromotedOn: 2 }), ["trusted-source", "volumes"]],
   ["a rewind before the primary opens", inputOf({}, { state: opening }), ["volumes", "source-is-primary"]],
-  ["a repeated rewind", inputOf({}, { wasGivenUp: true }), ofRewind],
+  ["a repeated rewind", inputOf({}, { wasGivenUp: true }), ["trusted-source", ...ofRetry]],
   ["a rewind that had turned into a re-clone", inputOf({}, failedReclone), afterFailedReclone],
-  ["a rewind five minutes after a failed re-clone", inputOf({}, { ...failedReclone, uptimeMs: 300_000 }), ofRewind],
+  [
+    "a rewind five minutes after a failed re-clone",
+    inputOf({}, { ...failedReclone, uptimeMs: 300_000 }),
+    ["trusted-source", ...ofRetry],
+  ],
   ["a re-clone", inputOf(reclone), [...ofReclone, "turn"]],
   ["a re-clone before the primary opens", inputOf(reclone, { state: opening }), [...ofReclone, "turn"]],
   [
@@ -151,7 +160,7 @@ for (const [subject, input, checks] of [
   [
     "a re-clone within 10 s of a failed one",
     inputOf(reclone, { ...failedReclone, uptimeMs: 9999 }),
-    ["trusted-source", "known-facts", "retry-delay", "volumes", "source-is-primary", "source-can-be-cloned", "turn"],
+    ["trusted-source", "known-facts", "retry-delay", ...ofRetry, "source-can-be-cloned", "turn"],
   ],
   ["a reinit", inputOf(reclone, { ...failedReclone, uptimeMs: 0, isRecloneAsked: true }), ["source-is-primary"]],
 ] satisfies Array<[string, RejoinInput, RejoinCheck[]]>) {
@@ -189,6 +198,19 @@ test("a server keeps running while its source is not a primary, and the source i
   assert.deepEqual(node.steps, []);
   assert.ok(node.log.has('cannot rejoin from node "b" yet: it is in recovery'));
   assert.equal(node.postponedMs, 1000);
+});
+
+test("a server keeps running until the copy of diverged WAL that has failed succeeds", async () => {
+  const node = new FormerPrimary({ wasGivenUp: true });
+  node.clock.nowMs = 10_000;
+  node.whyNoCopy = "no room";
+  await node.rejoin();
+  assert.deepEqual(node.steps, []);
+  assert.ok(node.log.has('To give those commits up, run "pg_replica reinit a"'));
+  node.whyNoCopy = null;
+  node.clock.nowMs = 20_000;
+  await node.rejoin();
+  assert.deepEqual(node.steps, stopping);
 });
 
 test("a restart waits for the primary's port, but not for a login", async () => {

@@ -1,7 +1,18 @@
 import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { endianness, tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -9,6 +20,7 @@ import { segmentName } from "../../../../src/postgres/formats/wal-chain.js";
 import { prepare } from "../../../../src/postgres/prepare/prepare.js";
 import {
   checkDivergedWal,
+  checkUnkeptWal,
   DivergedWal,
   type DivergedWalLimits,
   expiringCopies,
@@ -85,6 +97,41 @@ test("if such WAL does not fit, the copies that may expire give way, and no part
   const full = new DivergedWal(directory, { reserveBytes: 2 ** 52 });
   await assert.rejects(full.keep(wal, { ...divergence, mayExpire: false }), /needs \d+ MB more free space/);
   assert.deepEqual(readdirSync(join(path, "..")), []);
+});
+
+test("doctor reports a copy that has failed, until another process has repeated it", async (context) => {
+  const { directory, wal, store } = node(context);
+  const full = new DivergedWal(directory, { reserveBytes: 2 ** 52 });
+  const findings = (token = divergence.token) => checkUnkeptWal(directory, token, "a");
+  await assert.rejects(full.keep(wal, divergence), /too little free space/);
+  assert.deepEqual(await findings(), []);
+  await assert.rejects(full.keep(wal, { ...divergence, mayExpire: false }), /more free space/);
+  const [finding] = await findings();
+  assert.match(`${finding?.problem} ${finding?.fix}`, /needs \d+ MB more free space.*"pg_replica reinit a"/);
+  assert.deepEqual(await findings("6.20"), []);
+  await full.retry(wal, "6.20");
+  await assert.rejects(full.retry(wal, divergence.token), /more free space/);
+  await store.retry(wal, divergence.token);
+  assert.deepEqual([await findings(), (await checkDivergedWal(directory)).length], [[], 1]);
+});
+
+test("a rejoin under a later token needs no room for a second copy, unless the WAL differs", async (context) => {
+  const { directory, wal, store } = node(context);
+  const first = await store.keep(wal, { ...divergence, mayExpire: false });
+  const full = new DivergedWal(directory, { reserveBytes: 2 ** 52 });
+  const again = () => full.keep(wal, { ...divergence, token: "6.20", mayExpire: false });
+  assert.deepEqual(await again(), first);
+  writeFileSync(join(wal, segment(5)), readFileSync(join(wal, segment(5))).fill(1, size - 1));
+  await assert.rejects(again(), /more free space/);
+});
+
+test("an unfinished copy is removed once it is abandoned, but not while it grows", async (context) => {
+  const { wal, store } = node(context, { maxBytes: size });
+  const { path = "" } = (await store.keep(wal, { ...divergence, mayExpire: false })) ?? {};
+  renameSync(path, `${path}.tmp`);
+  assert.deepEqual(await store.prune(), []);
+  utimesSync(`${path}.tmp`, 0, Date.now() / 1000 - 3600);
+  assert.deepEqual(await store.prune(), [`${path}.tmp`]);
 });
 
 test("doctor warns of such WAL until the command that it gives has run", async (context) => {

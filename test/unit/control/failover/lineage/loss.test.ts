@@ -277,8 +277,8 @@ test("discarded WAL may expire only if no failover since the histories parted ca
     const token = cluster.state.current as Token;
     const loss = { bytes: 0, transactions: null, exact: false };
     cluster.apply({ type: "promote", token, node: 2, parent: cluster.first, lsn: "0/200", loss, text: "" });
-    return (own: Token | null = cluster.first, relaxed: Token | null = null) =>
-      discardsNoCommits(cluster.state, token, own, relaxed);
+    return (pointedAt: Token | null = cluster.first, relaxed: Token | null = null, timeline: number | null = null) =>
+      discardsNoCommits(cluster.state, token, { marker: null, promotedUnder: null, pointedAt, timeline }, relaxed);
   };
   assert.equal(failedOver(steadyCluster())(), false);
   assert.equal(failedOver(quorumCluster(), { allowDataLoss: true })(), false);
@@ -288,4 +288,7 @@ test("discarded WAL may expire only if no failover since the histories parted ca
   assert.equal(mayExpire(cluster.first, cluster.first), false, "some commits were exempt");
   assert.equal(mayExpire(null), false, "the node's history is unknown");
   assert.equal(mayExpire(cluster.state.current), false, "no failover explains the divergence");
+  const timeline = cluster.state.promotions[0]?.timeline ?? 0;
+  assert.equal(mayExpire(cluster.state.current, null, timeline), true, "it has overshot the switch point");
+  assert.equal(mayExpire(cluster.first, null, timeline + 1), false, "it was promoted by hand");
 });
