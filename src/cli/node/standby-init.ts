@@ -2,6 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { chmodSync, existsSync } from "node:fs";
+import { machine } from "node:os";
 import { dirname, join } from "node:path";
 import { survey } from "../../agent/standby-cluster/compare.js";
 import { type RemoteServer, whyUnfit } from "../../control/standby-cluster/upstream.js";
@@ -23,6 +24,7 @@ import { ProgressBar } from "../output/progress.js";
 import { shellCommand } from "../output/shell.js";
 import type { Terminal } from "../output/terminal.js";
 import type { UpstreamFlags } from "../standby-cluster/flags.js";
+import { requireSameArchitecture } from "./architecture.js";
 import { useOwnPaths } from "./cloned-paths.js";
 import { describeSecret, makeSecret } from "./cluster-secret.js";
 import { inheritedSettings } from "./inherited-settings.js";
@@ -35,6 +37,7 @@ export type StandbyInitFlags = NodeFlags &
   UpstreamFlags & {
     readonly cloneCommand?: string;
     readonly maxRate?: number;
+    readonly allowOtherArchitecture?: boolean | undefined;
     /** Lets `setup` add the configuration files that the clone lacks. It also continues with its own finished clone. */
     readonly afterClone?: () => Promise<void>;
   };
@@ -63,6 +66,7 @@ export async function initStandbyCluster(
   await requireValidSettings(flags, { bindir, settings }, terminal);
   const rules = await hbaLines(flags);
   const source = upstream.dsn === null ? null : await findPrimary(upstream.dsn, major);
+  if (!flags.allowOtherArchitecture) requireSameArchitecture(source?.architecture, machine(), "upstream");
   if (isCloned && readControlFile(pgdata).systemIdentifier !== source?.systemIdentifier) await requireEmpty(flags);
   // The clone checks again, and gives the warnings then.
   const log = (message: string) => (flags.dryRun === true ? terminal.note(message) : undefined);

@@ -70,5 +70,5 @@ export function withDataDirectory(command: Command): Command {
 
 export const otherArchitectureOption = new Option(
   "--allow-other-architecture",
-  "join although the primary has another CPU architecture, on which some indexes depend",
+  "clone a server of another CPU architecture, on which some indexes depend",
 );

@@ -21,6 +21,7 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
       "for a standby cluster: shell command that restores a backup into $PG_REPLICA_TARGET",
     )
     .option("--max-rate <rate>", "for a standby cluster: maximum transfer rate per second, such as 50MB", transferRate)
+    .addOption(otherArchitectureOption)
     .option("--superuser <name>", "name of the database superuser", "postgres")
     .option("--auth <method>", "authentication method for pg_hba.conf", authMethod, "scram-sha-256")
     .option("--pwfile <file>", "file containing the superuser's password")

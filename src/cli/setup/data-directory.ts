@@ -141,7 +141,7 @@ async function joinCluster(
   await runJoin({ ...nodeFlags(plan, cluster, inherited.nodeSettings), ...options, afterClone }, terminal);
 }
 
-async function cloneUpstream(plan: Plan, cluster: ClusterFacts, { maxRate }: DataSource, terminal: Terminal) {
+async function cloneUpstream(plan: Plan, cluster: ClusterFacts, source: DataSource, terminal: Terminal) {
   if (cluster.upstream === undefined)
     throw new CliError(
       "bad-usage",
@@ -155,7 +155,8 @@ async function cloneUpstream(plan: Plan, cluster: ClusterFacts, { maxRate }: Dat
   const options = {
     upstream: dsn,
     afterClone: () => completeClone(plan, inherited, terminal),
-    ...(maxRate && { maxRate }),
+    allowOtherArchitecture: source.allowOtherArchitecture,
+    ...(source.maxRate && { maxRate: source.maxRate }),
   };
   await runInit({ ...nodeFlags(plan, cluster, inherited.nodeSettings), ...options }, terminal);
 }

@@ -58,6 +58,8 @@ export interface RemoteServer extends RemoteRole {
   readonly dsn: string;
   readonly systemIdentifier: string;
   readonly major: number;
+  /** Absent if no index depends on it. */
+  readonly architecture?: string;
   /** False in recovery, and for a pg_replica primary without an open lease. */
   readonly isWritable: boolean;
   /** True if synchronous_standby_names contains `*`, which matches every receiver. */

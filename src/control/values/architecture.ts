@@ -6,6 +6,9 @@
 /** Its key among the collation versions. */
 export const architectureKey = "architecture";
 
+/** Selects the server's machine, or null if no index depends on it. */
+export const machineSql = `CASE WHEN current_setting('server_version_num')::int < 180000 THEN substring(version() from ' on (\\w+)-') END`;
+
 /** @param machine as in `uname -m`. A system can run the 32-bit programs of its family, so those count as the same. */
 export function architectureOf(machine: string): string {
   if (/^(x86_64|amd64|i\d86)$/.test(machine)) return "x86";

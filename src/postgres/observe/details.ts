@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type { CollationVersions } from "../../control/peers/gossip.js";
-import { architectureKey, architectureOf } from "../../control/values/architecture.js";
+import { architectureKey, architectureOf, machineSql } from "../../control/values/architecture.js";
 import type { Row, Session, Statements } from "../access/types.js";
 import type { PendingRestart } from "../observation.js";
 import { readPendingRestart } from "./pending-restart.js";
@@ -76,7 +76,7 @@ WHERE c.collprovider = 'c' AND c.collcollate !~* '^(C|POSIX)(\\.|$)' AND pg_coll
  */
 async function readCollationVersions(statements: Statements): Promise<CollationVersions> {
   const [server] = await statements.query<{ version: number; machine: string | null }>(
-    "SELECT current_setting('server_version_num')::int AS version, substring(version() from ' on (\\w+)-') AS machine",
+    `SELECT current_setting('server_version_num')::int AS version, ${machineSql} AS machine`,
   );
   const { version = 0, machine } = server ?? {};
   const rows = await statements.query<ProviderRow>(version >= 150_000 ? collationsSql : collationsSqlBefore15);
@@ -86,6 +86,6 @@ async function readCollationVersions(statements: Statements): Promise<CollationV
   });
   return {
     ...Object.fromEntries(known),
-    ...(machine && version < 180_000 && { [architectureKey]: architectureOf(machine) }),
+    ...(machine && { [architectureKey]: architectureOf(machine) }),
   };
 }

@@ -11,6 +11,7 @@ import {
   type RemoteServer,
 } from "../../control/standby-cluster/upstream.js";
 import type { UpstreamFailover } from "../../control/state/standby.js";
+import { architectureOf, machineSql } from "../../control/values/architecture.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { formatLsn, normalizeLsn, parseLsn } from "../../control/values/lsn.js";
 import * as s from "../../control/values/schema.js";
@@ -43,7 +44,7 @@ const roleSql = "pg_replica.cluster_role()";
 const factsSql = `
 SELECT pg_is_in_recovery() AS recovery, current_user AS role, extract(epoch FROM pg_postmaster_start_time())::text AS started,
   current_setting('server_version_num')::int / 10000 AS major, current_setting('synchronous_standby_names') AS names,
-  pg_size_bytes(current_setting('wal_segment_size'))::text AS segment,
+  pg_size_bytes(current_setting('wal_segment_size'))::text AS segment, ${machineSql} AS machine,
   CASE WHEN pg_last_xact_replay_timestamp() > pg_postmaster_start_time() THEN pg_last_wal_replay_lsn() END AS followed,
   pg_has_role('pg_monitor', 'USAGE')
     ${rewindFunctions.map((signature) => `AND has_function_privilege('${signature}', 'EXECUTE')`).join(" ")} AS allowed,
@@ -57,6 +58,7 @@ type Facts = {
   major: number;
   names: string;
   segment: string;
+  machine: string | null;
   /** The end of replay, if that included a commit which was made while this server was running. */
   followed: Lsn | null;
   allowed: boolean;
@@ -88,6 +90,7 @@ export function inspectServer(dsn: string): Promise<RemoteServer> {
       dsn,
       systemIdentifier: system.systemid,
       major: facts.major,
+      ...(facts.machine && { architecture: architectureOf(facts.machine) }),
       inRecovery: facts.recovery,
       isWritable: !facts.recovery && !isFenced,
       waitsForAnyStandby: facts.names.includes("*"),

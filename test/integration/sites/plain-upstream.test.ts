@@ -4,8 +4,10 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, rmSync } from "node:fs";
+import { machine } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { architectureOf } from "../../../src/control/values/architecture.js";
 import { inspectServer } from "../../../src/postgres/standby-cluster/remote.js";
 import { createCluster } from "../../harness/cluster.js";
 import { failoverTimeoutMs } from "../../harness/scenario.js";
@@ -31,7 +33,8 @@ test("a promoted standby counts as a failover, but a server that has replayed on
     await copy.waitForTrue("to_regclass('t') IS NOT NULL");
     await copy.query("SELECT pg_promote()");
   }
-  const { failover, history } = await inspectServer(standby.dsn);
+  const { failover, history, architecture, major } = await inspectServer(standby.dsn);
+  assert.equal(architecture, major < 18 ? architectureOf(machine()) : undefined);
   assert.deepEqual(failover, { ...history.ancestors[0], to: 2 });
   assert.equal((await inspectServer(restored.dsn)).failover, undefined);
 });

@@ -106,6 +106,10 @@ test("join refuses another architecture only where indexes depend on it", () => 
     message: /architecture ARM and the primary has x86/,
     hint: /--allow-other-architecture/,
   });
+  assert.throws(() => requireSameArchitecture("ARM", "x86_64", "upstream"), {
+    message: /the upstream has ARM/,
+    hint: /REINDEX.*--allow-other-architecture/,
+  });
   for (const machine of ["x86_64", "i686"]) requireSameArchitecture("x86", machine);
   requireSameArchitecture(undefined, "aarch64");
 });
