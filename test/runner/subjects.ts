@@ -81,7 +81,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
   [/^src\/(agent|control|postgres)\/server\//, "failover/agent failover/health restart/planned postgres restart"],
   [
     /^extension\/fence\//,
-    "extension/fence extension/fence-table extension/fence-stress extension/lapse extension/reads extension/stall extension/sessions failover/agent",
+    "extension/fence extension/fence-table extension/fence-stress extension/lapse extension/reads extension/stall extension/sessions clients/snapshots failover/agent",
   ],
   [/^extension\//, "extension/supervisor extension/start extension/versions extension postgres"],
 

@@ -1,7 +1,9 @@
 // Sessions of a standby that share a snapshot, as those of pg_dump --jobs do.
+// No release of 13 has the fix.
+// @postgres 13
 import assert from "node:assert/strict";
 import { after, it } from "node:test";
-import { caughtUp, ServerGroup } from "./servers.js";
+import { caughtUp, ServerGroup } from "../postgres/servers.js";
 
 const group = new ServerGroup();
 after(() => group.close());
