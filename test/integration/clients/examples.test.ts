@@ -70,3 +70,17 @@ scenario("every driver verifies a proxy's primary and pooled addresses with the 
     await proxies.stop();
   }
 });
+
+scenario("lib/pq works in transaction mode with binary_parameters, and otherwise gets an error", async (cluster) => {
+  const proxies = await TestPooler.start(cluster);
+  try {
+    const uri = `postgresql://${cluster.user}@127.0.0.1:${proxies.port}/postgres?sslmode=require`;
+    await psql(cluster, cluster.connectionString(), "CREATE TABLE visits (page text)");
+    const run = (more: string) => runProgram(exampleOf("lib/pq"), { uri: uri + more, password: cluster.password });
+    await assert.rejects(run(""), /unnamed prepared statement does not exist/);
+    await run("&binary_parameters=yes");
+    assert.equal((await psql(cluster, cluster.connectionString(), "TABLE visits")).out, "home");
+  } finally {
+    await proxies.stop();
+  }
+});

@@ -163,6 +163,14 @@ scenario("with Debian 13's PgBouncer, either reset clears the session and keeps 
   }
 });
 
+scenario("in session mode, the reset for PgBouncer 1.21 also removes a client's named statements", async (cluster) => {
+  await withClient(serverConfig(cluster, cluster.node("a")), async (client) => {
+    for (const name of ["S_1", "PGBOUNCER_1"]) await client.query({ name, text: "SELECT 1" });
+    await client.query(resetQuery("1.21.0"));
+    assert.deepEqual((await client.query("SELECT name FROM pg_prepared_statements")).rows, [{ name: "PGBOUNCER_1" }]);
+  });
+});
+
 scenario("prepared statements work through two switchovers with Debian 13's PgBouncer", async (cluster) => {
   const recent = await TestPooler.startProgram(cluster, debianProgram("pgbouncer"));
   // pgbench prepares synchronously, which would stop the other clients of its thread in mid-transaction during a pause.

@@ -4,7 +4,8 @@
 const prefix = "/* pg_replica: reset */";
 
 /**
- * The same as DISCARD ALL, but spares the statements that were prepared through the protocol. PgBouncer sends at most 500 bytes.
+ * The same as DISCARD ALL, but spares the statements that PgBouncer has prepared under its own names. In session mode, it passes
+ * on the client's names, and those statements must go. PgBouncer sends at most 500 bytes.
  * The DO block comes last, so that it runs without the client's settings.
  */
 const sparingStatements = [
@@ -16,7 +17,8 @@ const sparingStatements = [
   "DISCARD TEMP",
   "DISCARD SEQUENCES",
   "DO $$DECLARE n text; BEGIN PERFORM pg_catalog.pg_advisory_unlock_all()",
-  "FOR n IN SELECT name FROM pg_catalog.pg_prepared_statements WHERE from_sql LOOP EXECUTE pg_catalog.format('DEALLOCATE %I', n)",
+  "FOR n IN SELECT name FROM pg_catalog.pg_prepared_statements WHERE from_sql OR name !~ '^PGBOUNCER_' " +
+    "LOOP EXECUTE pg_catalog.format('DEALLOCATE %I', n)",
   "END LOOP; END$$",
 ].join("; ");
 
