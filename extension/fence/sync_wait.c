@@ -71,6 +71,9 @@ static int	required_at_start = 0;
  */
 static bool may_be_promised = false;
 
+/* True if the transaction had no ID when its commit began. */
+static bool began_without_id = false;
+
 /* True while this process finishes a prepared transaction, which the abort of its own transaction does not undo. */
 static bool is_finishing_prepared = false;
 
@@ -399,6 +402,21 @@ confirm_visible_commits(void)
 	RESUME_INTERRUPTS();
 }
 
+/*
+ * Handles a transaction whose first write came after our check, from the callback of a library that was loaded earlier, such as
+ * Citus. Nothing has protected PostgreSQL's own wait, so finish() must check its result.
+ */
+static void
+note_late_write(void)
+{
+	if (proc_exit_inprogress || !pg_replica_commit_is_covered())
+		return;
+	may_be_promised = true;
+	/* The session may have turned synchronous_commit off, and only flushed WAL is sent. */
+	if (pg_replica_in_quorum_mode())
+		XLogFlush(XactLastCommitEnd);
+}
+
 void
 pg_replica_sync_wait_event(XactEvent event)
 {
@@ -408,7 +426,8 @@ pg_replica_sync_wait_event(XactEvent event)
 		case XACT_EVENT_PRE_PREPARE:
 			must_be_confirmed = may_be_promised = false;
 			pg_replica_hold_commit(event);
-			if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
+			began_without_id = !TransactionIdIsValid(GetTopTransactionIdIfAny());
+			if (began_without_id)
 			{
 				if (pg_replica_changes_rows() && !proc_exit_inprogress && !RecoveryInProgress() && needs_quorum_wait())
 				{
@@ -443,6 +462,9 @@ pg_replica_sync_wait_event(XactEvent event)
 			return;
 
 		case XACT_EVENT_COMMIT:
+			if (began_without_id && unlikely(TransactionIdIsValid(GetTopTransactionIdIfAny())))
+				note_late_write();
+
 			/*
 			 * The statement counts as done only outside a portal. A procedure, or a utility statement that commits
 			 * internally, still has work that can be canceled.

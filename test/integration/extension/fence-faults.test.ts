@@ -4,10 +4,10 @@ import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { fileURLToPath } from "node:url";
 import type pg from "pg";
 import { pgConfig } from "../../harness/installation.js";
 import { backendPid, FaultPoints, withFaultPoints } from "./fault-points.js";
+import { lateWriter } from "./late-writer.js";
 import { FakeAgentServer } from "./server.js";
 
 describe("fault injection: the two builds", () => {
@@ -32,15 +32,6 @@ describe("fault injection: the two builds", () => {
     }
   });
 });
-
-/** Compiles late-writer.c where the server can read it. */
-function lateWriter(folder: string): string {
-  const library = join(folder, "late-writer.so");
-  const source = fileURLToPath(new URL("../../../../test/integration/extension/late-writer.c", import.meta.url));
-  const headers = `-I${pgConfig("--includedir-server")}`;
-  execFileSync("cc", ["-shared", "-fPIC", "-O1", "-Wall", "-Werror", headers, "-o", library, source]);
-  return library;
-}
 
 describe("fence: a backend held during its commit", () => {
   let server: FakeAgentServer;

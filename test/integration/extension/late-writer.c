@@ -6,6 +6,7 @@
 
 #include "access/xact.h"
 #include "fmgr.h"
+#include "replication/message.h"
 #include "utils/guc.h"
 
 PG_MODULE_MAGIC;
@@ -16,7 +17,14 @@ static void
 transaction_callback(XactEvent event, void *arg)
 {
 	if (event == XACT_EVENT_PRE_COMMIT && application_name != NULL && strcmp(application_name, "late writer") == 0)
-		(void) GetTopTransactionId();
+	{
+		/* A transactional message takes an id and writes WAL, without which PostgreSQL would not wait for a standby. */
+#if PG_VERSION_NUM >= 170000
+		(void) LogLogicalMessage("late", "", 0, true, false);
+#else
+		(void) LogLogicalMessage("late", "", 0, true);
+#endif
+	}
 }
 
 void

@@ -122,8 +122,11 @@ export const quorum = {
 export async function createPair(
   settings: Record<string, string> = quorum,
   more: Record<string, string> = {},
+  beforeStart?: (server: FakeAgentServer) => void,
 ): Promise<{ server: FakeAgentServer; standby: Standby }> {
-  const server = await (await FakeAgentServer.create({ autovacuum: "off", ...more })).start();
+  const server = await FakeAgentServer.create({ autovacuum: "off", ...more });
+  beforeStart?.(server);
+  await server.start();
   await server.makeWritable();
   await server.value("CREATE TABLE t (way text)");
   await server.value(

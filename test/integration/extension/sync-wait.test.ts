@@ -7,6 +7,7 @@ import { after, afterEach, before, describe, it } from "node:test";
 import type pg from "pg";
 import { processIsAlive } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
+import { lateWriter } from "./late-writer.js";
 import { RawClient } from "./raw-client.js";
 import type { FakeAgentServer } from "./server.js";
 import {
@@ -16,6 +17,7 @@ import {
   createPair,
   freeze,
   insert,
+  quorum,
   row,
   type Standby,
   waitsForStandby,
@@ -104,7 +106,9 @@ describe("waiting for a standby in quorum mode", () => {
   let server: FakeAgentServer;
   let standby: Standby;
   before(async () => {
-    ({ server, standby } = await createPair());
+    ({ server, standby } = await createPair(quorum, {}, (primary) =>
+      primary.configure({ shared_preload_libraries: `${lateWriter(primary.directory)}, pg_replica` }),
+    ));
   });
   afterEach(() => standby.thaw());
   after(async () => {
@@ -166,6 +170,24 @@ describe("waiting for a standby in quorum mode", () => {
       assert.equal(await server.value(way.seen), true);
     });
   }
+
+  it("also applies if an earlier library makes the only write, during the commit", async () => {
+    const late = "BEGIN; SET LOCAL application_name = 'late writer'";
+    const hasty = `${late}; SET LOCAL synchronous_commit = off`;
+    const commit = (client: pg.Client) => client.query("COMMIT");
+    for (const begin of [late, hasty]) await server.value(`${begin}; COMMIT`);
+
+    const { pid, attempt, notices } = await start({ name: "", prepare: (c) => c.query(late), commit, seen: "" });
+    await server.value(`SELECT pg_cancel_backend(${pid})`);
+    await waitFor("PostgreSQL to give up", () => notices.some((text) => text.includes("canceling wait")));
+    await waitsForStandby(server, pid);
+    const client = await server.connect();
+    await client.query(hasty);
+    assert.match((await new Attempt(commit(client)).failed()).message, /terminated/);
+    assert.equal(attempt.outcome, "waiting");
+    standby.thaw();
+    await attempt.acknowledged();
+  });
 
   it("leaves a commit that still waits for the lock of NOTIFY to be terminated and rolled back", async () => {
     const first = await start({ name: "", commit: (c) => c.query(`${insert("notifies")}; NOTIFY n`), seen: "" });
