@@ -3,6 +3,7 @@
 import { abbreviate } from "../../../control/config/diff.js";
 import { type Login, narrow } from "../../../control/hba/logins.js";
 import { isLoopback, networkBits } from "../../../control/hba/network.js";
+import { splitRule } from "../../../control/hba/syntax.js";
 import {
   type AddressRules,
   admitsApplications,
@@ -21,8 +22,16 @@ export interface KnownProxy extends Omit<ProxyAccess, "sources"> {
 }
 
 export type Lockout =
-  /** HAProxy refuses the client, which would come under `rule`. If `isTrusted`, --admit would spare it a proof of identity. */
-  | { readonly kind: "refused"; readonly client: string; readonly rule: RouteRule; readonly isTrusted: boolean }
+  /** HAProxy refuses the client, which would come under `rule`. */
+  | {
+      readonly kind: "refused";
+      readonly client: string;
+      readonly rule: RouteRule;
+      /** True if --admit would spare the client a proof of identity. */
+      readonly isTrusted: boolean;
+      /** True if the client would gain nothing but logins without TLS. */
+      readonly gainsOnlyPlain: boolean;
+    }
   /** PostgreSQL refuses the proxy's address. Without a client, it does so for all applications. */
   | { readonly kind: "uncovered"; readonly client?: string }
   /** PgBouncer cannot evaluate the rule's address. */
@@ -36,6 +45,7 @@ export function standingLockouts(rules: readonly RouteRule[], proxy: KnownProxy)
   const isTrusted = ofProxy.all.some(
     (rule) => ["trust", "ident"].includes(rule.method) && decidedBy(rule, ofProxy).length > 0,
   );
+  let withTls: ReadonlySet<string> | undefined;
   const refused = (hasHaproxy ? clientVerdicts([{ rules, source }], proxy) : []).flatMap((verdict): Lockout[] => {
     if (verdict.kind !== "gains") return [];
     const clients = isLocal
@@ -43,7 +53,11 @@ export function standingLockouts(rules: readonly RouteRule[], proxy: KnownProxy)
       : usesOf(verdict.network, source, rulesFor).flatMap(({ client, login }) =>
           allows(ofProxy, login) ? client : [],
         );
-    return [...new Set(clients)].map((client) => ({ kind: "refused", client, rule: verdict.rule, isTrusted }));
+    const { rule, network } = verdict;
+    const differsInTls = rule.type === "host" && rulesFor(network).all.some(requiresTls);
+    if (differsInTls) withTls ??= admittedWithTls(rules, ofProxy, proxy);
+    const gainsOnlyPlain = differsInTls && withTls?.has(network) === true;
+    return [...new Set(clients)].map((client) => ({ kind: "refused", client, rule, isTrusted, gainsOnlyPlain }));
   });
   // The network may translate the address of an application's host, so that no rule seems to cover it.
   if (isLocal) return refused;
@@ -54,6 +68,18 @@ export function standingLockouts(rules: readonly RouteRule[], proxy: KnownProxy)
     ...(isUncovered ? [{ kind: "uncovered" as const }] : []),
     ...unresolved.map((rule) => ({ kind: "unresolved" as const, client: rule.address, rule })),
   ];
+}
+
+function requiresTls(rule: RouteRule): boolean {
+  return rule.type === "hostssl" && isForApplications(rule);
+}
+
+/** The networks that HAProxy would admit if the rules for its own host required TLS. */
+function admittedWithTls(rules: readonly RouteRule[], ofProxy: AddressRules, proxy: KnownProxy): Set<string> {
+  const plain = new Set(ofProxy.all.filter((rule) => rule.type === "host" && rule.method !== "reject"));
+  const changed = rules.map((rule) => (plain.has(rule) ? { ...rule, type: "hostssl" } : rule));
+  const verdicts = clientVerdicts([{ rules: changed, source: proxy.source }], proxy);
+  return new Set(verdicts.filter(({ kind }) => kind === "admitted").map(({ network }) => network));
 }
 
 export interface PrimaryAccess {
@@ -161,12 +187,23 @@ export function describeLockouts(
       const problem = `the primary and read addresses of ${subject} refuse clients from ${clients}, which would gain the access of ${nameOf(lockout.rule)}`;
       if (lockout.rule.method === "ident")
         return { proxies, problem, fix: "Replace ident in that rule, because it would vouch for the user of HAProxy." };
+      if (group.every(({ lockout }) => lockout.kind === "refused" && lockout.gainsOnlyPlain))
+        return { proxies, problem, fix: requireTlsHint(lockout.rule) };
       const mayAdmit = group.every(({ lockout }) => lockout.kind === "refused" && !lockout.isTrusted);
       const fix = `Run a proxy on each application's own host, or narrow that rule so that it does not cover ${sources}.`;
       const accept = ' To grant that access instead, name the clients in "pg_replica proxy setup --admit".';
       return { proxies, problem, fix: mayAdmit ? fix + accept : fix };
     });
   });
+}
+
+/** Gives the command only for a rule that `config allow` could have written, and whose names need no quotes. */
+function requireTlsHint({ written }: RouteRule): string {
+  const advice = `That rule admits clients without TLS, so change its type to hostssl once its own clients use TLS.`;
+  if (written === undefined || !/^host( +[\w.,:/+-]+){4}$/.test(written.text)) return advice;
+  const { databases, users, address, method } = splitRule(written.text);
+  const options = `--user ${users.join()} --database ${databases.join()} --method ${method} --ssl`;
+  return `${advice} If the rule is in the cluster configuration, run "pg_replica config allow ${address} ${options}".`;
 }
 
 export function allowHint(sources: readonly string[]): string {

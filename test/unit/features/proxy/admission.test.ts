@@ -217,6 +217,17 @@ test("a change is blamed only for the lock-outs that it brings about", () => {
   assert.match(predictChange(web, shop, besideApplication), /proxy web:6432 cannot serve any application/);
 });
 
+test("a lock-out that only the lack of TLS in the proxy's rule causes comes with the command that ends it", () => {
+  const [old, added] = ["host web web 10.0.0.0/24", "hostssl web web 10.1.0.0/24"];
+  assert.match(
+    predictChange([old], [old, added]),
+    /refuse clients from 10.1.0.0\/24.*config allow 10.0.0.0\/24 --user web --database web --method scram-sha-256 --ssl"/,
+  );
+  assert.equal(predictChange([old], ["hostssl web web 10.0.0.0/24", added]), "");
+  const wider = "host all all 10.0.0.0/24";
+  assert.match(predictChange([wider], [wider, added]), /narrow that rule/);
+});
+
 test("no advice extends a trust rule to a client, even if another rule is the cause", () => {
   for (const more of [
     ["host all all 10.0.0.2/32 trust"],
