@@ -59,5 +59,5 @@ export async function changeConfiguration(cluster: DemoCluster, count: number): 
   for (const node of cluster.nodes) editAndReload(node, "pg_hba.conf", (all) => all.filter((line) => !rules.has(line)));
   const agent = await findAgent({ socket: cluster.node("a").socketPath });
   await agent.call("configChange", { patch: { postgresql: { pg_hba: [...rules] } } });
-  await succeed(cluster, "a", "config", "allow", "10.78.0.0/16", "--user", cluster.user, "--yes");
+  await succeed(cluster, "a", "config", "allow", "10.78.0.0/16", "--no-ssl", "--user", cluster.user, "--yes");
 }

@@ -73,7 +73,8 @@ export function modelCandidateAccess(cluster: Cluster, process: AgentProcess): C
       const { agent, host } = await connect(dsn);
       const { server, nodeId } = agent.config();
       const session = { role: "postgres", isSuperuser: true, isLoaded: true, hasExtension: true };
-      return { ...server, ...session, nodeId, inRecovery: host.phase !== "primary", ...defect };
+      const tls = { advertiseDsn: dsn, hasSsl: false };
+      return { ...server, ...session, ...tls, nodeId, inRecovery: host.phase !== "primary", ...defect };
     },
     async ask(dsn, name, request) {
       const other = await connect(dsn);

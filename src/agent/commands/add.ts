@@ -8,9 +8,11 @@ import {
   describeConninfo,
   expandHosts,
   parseConninfo,
+  requiresTls,
   secretsIn,
 } from "../../postgres/client/conninfo.js";
 import type { Candidate } from "../../postgres/client/remote-server.js";
+import { withRequiredTls } from "../../postgres/client/required-tls.js";
 import { CommandError, hintOf } from "../errors.js";
 import { serverMajor } from "../membership/bootstrap.js";
 import { command } from "../requests/command.js";
@@ -54,6 +56,7 @@ async function addNode(
   checkMembership(before.clusterId, context.state(), nodeId, place);
   refusePrimary(candidate, place);
   refuseNamesake(context, nodeId);
+  requireClusterTls(candidate, context.state());
   if (args.dry_run === true) {
     const text = `add node ${nodeId} (${place}) to cluster ${context.state().clusterId}`;
     return { node: nodeId, memberId: null, text };
@@ -212,6 +215,17 @@ function refusePrimary({ inRecovery, nodeId }: Candidate, place: string): void {
     "not-a-standby",
     `the server at ${place} (node ${nodeId}) is not in recovery, so adding it would discard its own changes`,
     "Stop it, move its data directory aside and run pg_replica join there.",
+  );
+}
+
+/** If the new node became the primary, the others would stream from it with its connection string. */
+function requireClusterTls({ nodeId, advertiseDsn, hasSsl }: Candidate, { members }: ControlState): void {
+  if (!members.every(({ kind, dsn }) => kind !== "data" || requiresTls(dsn))) return;
+  if (hasSsl && withRequiredTls(advertiseDsn) === advertiseDsn) return;
+  throw new CommandError(
+    "no-tls",
+    `the cluster's nodes require TLS, but node ${nodeId} does not`,
+    "On that server, turn ssl on, put the other nodes' sslmode in pg_replica.advertise_dsn, and restart it.",
   );
 }
 

@@ -28,6 +28,8 @@ import type { Lsn } from "../../control/values/lsn.js";
 import { lsnDifference } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { newerToken } from "../../control/values/token.js";
+import { requiresTls } from "../../postgres/client/conninfo.js";
+import { lacksTls, withRemoteTls } from "../../postgres/client/required-tls.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import { upstreamDsn, upstreamProblem } from "../../postgres/standby-cluster/input.js";
 import type { UpstreamAccess } from "../../postgres/standby-cluster/types.js";
@@ -435,11 +437,12 @@ function readUpstream({ network }: StandbyNode, context: CommandContext, args: U
   const slot =
     text("slot") ?? state.standby?.upstream.slot ?? `standby_${state.clusterId.replace(/[^a-z0-9]/g, "").slice(0, 8)}`;
   const given = text("upstream");
-  const dsn = given && upstreamDsn(given, memberById(state, context.selfId)?.dsn ?? "");
+  const ownDsn = memberById(state, context.selfId)?.dsn ?? "";
+  const dsn = given && upstreamDsn(given, ownDsn);
   const upstream = { dsn, slot, restoreCommand: text("restore_command") };
   const problem = upstreamProblem(upstream, state.serverMajor);
   if (problem !== null) throw badUpstream(problem.message, problem.hint);
-  return upstream;
+  return dsn !== null && requiresTls(ownDsn) ? { ...upstream, dsn: withRemoteTls(dsn) } : upstream;
 }
 
 /** @throws CommandError if no server answers, or one must not be followed */
@@ -455,7 +458,9 @@ async function inspectUpstream(
     if (why !== null) throw badUpstream(`cannot follow ${server.name}: ${why}`, "Correct --upstream or that server.");
   }
   if (dsn === null || servers.length > 0) return asked;
-  const hint = "Check --upstream, the password file on this node and the upstream's pg_hba.conf.";
+  const hint = failures.some(lacksTls)
+    ? "Turn ssl on there. To replicate without TLS, give --upstream a connection string with sslmode=disable."
+    : "Check --upstream, the password file on this node and the upstream's pg_hba.conf.";
   throw new CommandError(
     "unreachable",
     `could not use any server of the upstream: ${failures.join("; ")}`,

@@ -7,29 +7,20 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { splitAddress } from "../../control/diagnosis/view.js";
 import { checkServerTls, defaultTlsFiles } from "../../postgres/checks/server-tls.js";
-import { expandHosts, parseConninfo, requiresTls, withParameters } from "../../postgres/client/conninfo.js";
+import { parseConninfo, requiresTls, withParameters } from "../../postgres/client/conninfo.js";
+import { hostsOf, isLocalHost, withRemoteTls, withRequiredTls } from "../../postgres/client/required-tls.js";
 import { writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { parseBoolean, readStartSettings, type StartSettings } from "../../postgres/config/start-settings.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { createPlaceholder } from "../../transport/pki.js";
 import { CliError, describeError } from "../errors.js";
 import type { NodeFlags } from "./node-options.js";
-import { isLoopback, parsePeers } from "./peers.js";
+import { parsePeers } from "./peers.js";
 
 type TlsFlags = Pick<NodeFlags, "nodeId" | "peers" | "advertiseDsn" | "set">;
 type Values = StartSettings["values"];
 
 const declineOption = "--set ssl=off";
-
-function isLocalHost(host: string): boolean {
-  return isLoopback(host) || host.startsWith("/");
-}
-
-function hostsOf(dsn: string): string[] {
-  return expandHosts(dsn)
-    .map(parseConninfo)
-    .flatMap((server) => server.get("hostaddr") || server.get("host") || []);
-}
 
 /** The host that the agent advertises if --advertise-dsn is not given. */
 function ownHost({ nodeId, peers = "" }: TlsFlags): string {
@@ -39,15 +30,6 @@ function ownHost({ nodeId, peers = "" }: TlsFlags): string {
 function isOnNetwork(flags: TlsFlags): boolean {
   const own = flags.advertiseDsn === undefined ? [ownHost(flags)] : hostsOf(flags.advertiseDsn);
   return ![...own, ...parsePeers(flags.peers ?? "").map(({ host }) => host)].every(isLocalHost);
-}
-
-/** Adds sslmode=require, unless the operator has chosen a mode that is not left to chance, or may have done so outside the string. */
-function withRequiredTls(dsn: string): string {
-  const parameters = parseConninfo(dsn);
-  const mode = parameters.get("sslmode") ?? process.env.PGSSLMODE;
-  const hasService = parameters.has("service") || process.env.PGSERVICE !== undefined;
-  const isOpen = mode === undefined ? !hasService : mode === "allow" || mode === "prefer";
-  return isOpen ? withParameters(dsn, { sslmode: "require" }) : dsn;
 }
 
 function modeOf(dsn = ""): string {
@@ -105,7 +87,7 @@ export function planJoinTls(flags: TlsFlags, { members, isFirstMembership }: Joi
 
 /** The connection string with which a new standby cluster follows its upstream. */
 export function upstreamWithTls(dsn: string, flags: TlsFlags): string {
-  return declinesTls(flags) || hostsOf(dsn).every(isLocalHost) ? dsn : withRequiredTls(dsn);
+  return declinesTls(flags) ? dsn : withRemoteTls(dsn);
 }
 
 export interface ServerTls {

@@ -9,6 +9,7 @@ import { type RemoteServer, whyUnfit } from "../../control/standby-cluster/upstr
 import type { Upstream } from "../../control/state/standby.js";
 import { clone, requireRoomToClone } from "../../postgres/bootstrap/clone.js";
 import { withParameters } from "../../postgres/client/conninfo.js";
+import { lacksTls } from "../../postgres/client/required-tls.js";
 import { upstreamArchivePrefix } from "../../postgres/config/restore-command.js";
 import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { changeSettingsFile } from "../../postgres/formats/config-file.js";
@@ -138,8 +139,7 @@ async function findPrimary(dsn: string, major: number): Promise<RemoteServer> {
     .sort((a, b) => b.history.timeline - a.history.timeline);
   if (primary === undefined) {
     const reasons = [...servers.map(({ name }) => `${name}: it is not a writable primary`), ...failures];
-    const lacksTls = failures.some((failure) => failure.includes("server does not support SSL"));
-    const hint = lacksTls
+    const hint = failures.some(lacksTls)
       ? `Turn ssl on there. To replicate without TLS, use ${shellCommand(["--upstream", withParameters(dsn, { sslmode: "disable" })])}.`
       : refusing.length === 0
         ? "List every server that can be the primary, and check that this machine reaches their ports."

@@ -65,7 +65,7 @@ function addClusterConfigCommands(config: Command, terminal: Terminal): void {
     .option("-U, --user <names>", "roles to admit, separated by commas", "all")
     .option("-d, --database <names>", "databases to admit them to", "all")
     .option("--method <method>", "authentication method", "scram-sha-256")
-    .option("--ssl", "admit only TLS connections (default, except for loopback or if the nodes have no TLS)")
+    .option("--ssl", "admit only TLS connections (default, except for loopback)")
     .option("--no-ssl", "also admit unencrypted connections")
     .action((network: string, flags: ConfigChangeFlags & Omit<Admission, "network">) => {
       const { user, database, method, ssl } = flags;

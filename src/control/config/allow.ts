@@ -10,19 +10,20 @@ export interface Admission {
   readonly user?: string | undefined;
   readonly database?: string | undefined;
   readonly method?: string | undefined;
-  /** Whether to admit only TLS connections. By default, remote clients need TLS if the cluster has it. */
+  /** Whether to admit only TLS connections. By default, remote clients need TLS. */
   readonly ssl?: boolean | undefined;
 }
 
 /**
  * The rule goes last, but before one that rejects all remaining clients. A rule that differs only in whether it requires TLS is
  * replaced if `ssl` is given. Otherwise it stays, because its clients may depend on it.
- * @throws ConfigError
+ * @throws ConfigError, also if a new rule would need TLS by default, but the servers may not offer it
  */
 export function withAdmission(document: ConfigDocument, admission: Admission, hasTls: boolean): ConfigDocument {
   const { network, method } = admission;
   // A rule that rejects must also match the clients without TLS.
-  const ssl = admission.ssl ?? (method === "cert" || (hasTls && method !== "reject" && !isLoopback(network)));
+  const isRemoteAdmission = method !== "reject" && !isLoopback(network);
+  const ssl = admission.ssl ?? (method === "cert" || isRemoteAdmission);
   const scope = ruleWithoutType(admission);
   const rule = `${ssl ? "hostssl" : "host"} ${scope}`;
   const rules = document.postgresql?.pg_hba ?? [];
@@ -33,6 +34,13 @@ export function withAdmission(document: ConfigDocument, admission: Admission, ha
   const same = rules.filter(isSame);
   if (same.length > 0 && (admission.ssl === undefined || same.every((line) => normalizeRule(line) === rule)))
     return document;
+  if (!hasTls && isRemoteAdmission && admission.ssl === undefined && method !== "cert") {
+    throw new ConfigError(
+      ["ssl"],
+      `clients in ${network} need TLS, but the nodes are not known to offer it`,
+      'Run "pg_replica secure" first, or add --ssl if every server has ssl on. To admit clients without TLS, add --no-ssl.',
+    );
+  }
   const first = same.length > 0 ? rules.findIndex(isSame) : position;
   const pg_hba = rules.filter((line, index) => !isSame(line, index)).toSpliced(first, 0, rule);
   return patchDocument(document, { postgresql: { pg_hba } });

@@ -10,6 +10,9 @@ export interface Candidate {
   readonly isLoaded: boolean;
   /** The server's pg_replica.node_id, or "" if it is not set. */
   readonly nodeId: string;
+  /** The server's pg_replica.advertise_dsn, or "" if it is not set. */
+  readonly advertiseDsn: string;
+  readonly hasSsl: boolean;
   readonly role: string;
   readonly isSuperuser: boolean;
   /** True if the extension exists in the connection's database. */
@@ -22,6 +25,8 @@ interface Row {
   in_recovery: boolean;
   libraries: string;
   node_id: string | null;
+  advertise_dsn: string | null;
+  has_ssl: boolean;
   role: string;
   is_superuser: boolean;
   has_extension: boolean;
@@ -33,6 +38,8 @@ SELECT (SELECT system_identifier::text FROM pg_control_system()) AS system,
   pg_is_in_recovery() AS in_recovery,
   current_setting('shared_preload_libraries') AS libraries,
   current_setting('pg_replica.node_id', true) AS node_id,
+  current_setting('pg_replica.advertise_dsn', true) AS advertise_dsn,
+  current_setting('ssl')::boolean AS has_ssl,
   current_user::text AS role,
   (SELECT r.rolsuper FROM pg_roles r WHERE r.rolname = current_user) AS is_superuser,
   to_regprocedure('pg_replica._call(text, json)') IS NOT NULL AS has_extension`;
@@ -49,6 +56,8 @@ export function inspectCandidate(dsn: string): Promise<Candidate> {
       inRecovery: row.in_recovery,
       isLoaded: row.node_id !== null && /(^|[,/"\s])pg_replica("?\s*(,|$))/.test(row.libraries),
       nodeId: row.node_id ?? "",
+      advertiseDsn: row.advertise_dsn ?? "",
+      hasSsl: row.has_ssl,
       role: row.role,
       isSuperuser: row.is_superuser,
       hasExtension: row.has_extension,

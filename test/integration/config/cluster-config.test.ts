@@ -66,10 +66,9 @@ scenario(
     assert.match(await cli("switchover", "--dry-run"), /^2 .*would lock clients out.*config allow/s);
 
     const local = await readFile(pathOf("a", "pg_hba.conf"), "latin1");
-    assert.match(
-      await cli("config", "allow", "203.0.113.0/24", "-U", "app", "-d", "app", "--yes"),
-      /^0 .*applied on a, /s,
-    );
+    const allow = ["config", "allow", "203.0.113.0/24", "-U", "app", "-d", "app", "--yes"];
+    assert.match(await cli(...allow), /^[1-9] .*need TLS.*add --no-ssl/s);
+    assert.match(await cli(...allow, "--no-ssl"), /^0 .*applied on a, /s);
     assert.ok((await readFile(pathOf("a", "pg_hba.conf"), "latin1")).endsWith(local));
     assert.equal(await problems("b"), "");
     await (await agent("b")).call("preflight", {});

@@ -102,7 +102,7 @@ scenario(
     node.startHost();
     const streams = async () => (await node.view()).self.state === "streaming";
     await waitFor("b to stream", streams, deadlineMs);
-    await run("config", "allow", "203.0.113.7");
+    await run("config", "allow", "203.0.113.7", "--no-ssl");
     assert.match(await readFile(etc("pg_hba.conf"), "utf8"), /203.0.113.7\/32/);
 
     await writeFile(etc("extra.so"), "not a library");

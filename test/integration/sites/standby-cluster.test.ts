@@ -48,7 +48,7 @@ scenario(
     await configure(west, "set", "work_mem=5MB");
     await waitForValue(west, "SHOW work_mem", "5MB");
     await waitForValue(west, "SELECT count(*)::int FROM pg_hba_file_rules WHERE address = '192.0.2.0'", 1);
-    await configure(east, "allow", "198.51.100.0/24");
+    await configure(east, "allow", "198.51.100.0/24", "--no-ssl");
     await waitForDoctor(west, "x", /lacks 1 of the access rules/);
 
     const early = await pgReplica(west, "x", "promote-cluster", "--yes", "--allow-data-loss");

@@ -39,6 +39,8 @@ const good: Candidate = {
   inRecovery: true,
   isLoaded: true,
   nodeId: "d",
+  advertiseDsn: "host=10.0.0.4",
+  hasSsl: false,
   role: "postgres",
   isSuperuser: true,
   hasExtension: true,
@@ -196,6 +198,16 @@ for (const [what, options, wanted] of servers) {
     assert.match(await refused(options), wanted);
   });
 }
+
+test("a cluster that requires TLS adds only a server that offers and requires it", async () => {
+  const secure = { members: state.members.map((one) => ({ ...one, dsn: `${one.dsn} sslmode=require` })) };
+  const advertiseDsn = "host=10.0.0.4 sslmode=require";
+  for (const candidate of [{ hasSsl: true }, { hasSsl: true, advertiseDsn: "" }, { advertiseDsn }])
+    assert.match(await refused({ state: secure, candidate }), /require TLS, but node d does not \| .* turn ssl on/);
+  const { told, add } = world({ state: secure, candidate: { hasSsl: true, advertiseDsn } });
+  await add();
+  assert.equal(told.length, 2);
+});
 
 test("the other agent's error is passed on", async () => {
   const error = Object.assign(new Error("it was told where the cluster is and has not joined"), {

@@ -218,6 +218,25 @@ describe("set-upstream", () => {
     assert.deepEqual([lossless, warnings], [true, []], "an archive has no slot to leave behind");
   });
 
+  test("requires TLS of the upstream if the nodes do of each other, unless the string declines it", async () => {
+    const cluster = () => {
+      const built = standbyCluster();
+      const members = built.state.members.map((member) => ({ ...member, dsn: `${member.dsn} sslmode=require` }));
+      return Object.assign(built, { state: { ...built.state, members } });
+    };
+    for (const [given, stored] of [
+      ["host=up", "host=up sslmode=require"],
+      ["host=up sslmode=disable", "host=up sslmode=disable"],
+    ]) {
+      const following = agent({ cluster, servers, args: { upstream: given } });
+      await following.run("setUpstream");
+      assert.equal(following.cluster.state.standby?.upstream.dsn, stored);
+    }
+    const access = { inspect: () => Promise.reject(new Error("server does not support SSL, but SSL was required")) };
+    const refused = agent({ cluster, access, args: { upstream: "host=up" } }).run("setUpstream");
+    await assert.rejects(refused, { code: "unreachable", hint: /sslmode=disable/ });
+  });
+
   test("warns of the old slot if the servers or the slot name change", async () => {
     const warningsOf = async (args: Args) => (await agent({ servers, args }).run("setUpstream")).warnings;
     const left = ['drop replication slot "standby" on any server that this cluster no longer follows'];

@@ -453,7 +453,7 @@ test("only the first version with parameters or rules takes over those that anot
   const noRules = { postgresql: { parameters: { work_mem: "64MB" }, pg_hba: [] } };
   for (const request of [{ patch: noRules }, { document: noRules }])
     assert.deepEqual(await after(request), { parameters: { ssl: "on", work_mem: "64MB" } });
-  const allow = { allow: { network: "10.0.1.0/24" } };
+  const allow = { allow: { network: "10.0.1.0/24", ssl: false } };
   const added = "host all all 10.0.1.0/24 scram-sha-256";
   assert.deepEqual((await after(allow))?.pg_hba, [rule, added]);
   assert.deepEqual((await after(allow, setWorkMem.patch))?.pg_hba, [added]);

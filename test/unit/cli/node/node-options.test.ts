@@ -191,6 +191,18 @@ test("a node on the network advertises sslmode=require, unless the operator has 
   }
 });
 
+test("the shell's PGSSLMODE keeps sslmode=require out of the advertised string only if it is stricter", (t) => {
+  const { env } = process;
+  t.after(() => {
+    process.env = env;
+  });
+  const advertised = ["require", "disable", "verify-full"].map((PGSSLMODE) => {
+    process.env = { ...env, PGSSLMODE };
+    return withTlsDsn(node).tlsDsn;
+  });
+  assert.deepEqual(advertised, ["host=10.0.0.2 sslmode=require", "host=10.0.0.2 sslmode=require", "host=10.0.0.2"]);
+});
+
 test("a standby cluster requires TLS of an upstream on the network, unless the operator declines", () => {
   assert.equal(upstreamWithTls("host=east1,east2", node), "host=east1,east2 sslmode=require");
   for (const dsn of ["host=127.0.0.1", "host=east sslmode=disable", "host=east sslmode=verify-ca"])

@@ -91,7 +91,7 @@ test("secrets appear neither in a diff nor in the public document", () => {
 });
 
 test("allow quotes names, is idempotent and stays before a final reject", () => {
-  const admission = { network: "2001:db8::1", user: "a b, @c" };
+  const admission = { network: "2001:db8::1", user: "a b, @c", ssl: false };
   const document = withAdmission({ postgresql: { pg_hba: ["host all all all reject"] } }, admission, false);
   assert.deepEqual(nodeConfig(withAdmission(document, admission, false), "a").pg_hba, [
     'host all "a b","@c" 2001:db8::1/128 scram-sha-256',
@@ -101,7 +101,7 @@ test("allow quotes names, is idempotent and stays before a final reject", () => 
     assert.throws(() => withAdmission({}, { network }, false), /invalid IP/);
 });
 
-test("allow requires TLS of remote clients if the cluster has it, unless the user declines", () => {
+test("allow requires TLS of remote clients, unless the user declines", () => {
   const cases: Array<[Admission, boolean, string]> = [
     [{ network: "10.0.1.0/24" }, true, "hostssl"],
     [{ network: "all" }, true, "hostssl"],
@@ -112,13 +112,24 @@ test("allow requires TLS of remote clients if the cluster has it, unless the use
     [{ network: "::1", ssl: true }, true, "hostssl"],
     [{ network: "10.0.1.0/24", ssl: false }, true, "host"],
     [{ network: "10.0.1.0/24", method: "reject" }, true, "host"],
-    [{ network: "10.0.1.0/24" }, false, "host"],
+    [{ network: "10.0.1.0/24", ssl: false }, false, "host"],
+    [{ network: "10.0.1.0/24", ssl: true }, false, "hostssl"],
+    [{ network: "10.0.1.0/24", method: "reject" }, false, "host"],
+    [{ network: "127.0.0.1" }, false, "host"],
   ];
   for (const [admission, hasTls, type] of cases) {
     const document = withAdmission({}, admission, hasTls);
     assert.equal(document.postgresql?.pg_hba?.[0]?.split(" ")[0], type, JSON.stringify(admission));
-    assert.equal(admissionWarnings(document, admission, hasTls).length, hasTls ? 0 : 1);
+    assert.deepEqual(admissionWarnings(document, admission, hasTls), []);
   }
+});
+
+test("in a cluster without TLS, allow refuses a new remote rule until the user chooses, but can be repeated", () => {
+  const network = "10.0.1.0/24";
+  assert.throws(() => withAdmission({}, { network }, false), { hint: /pg_replica secure.* --ssl .* --no-ssl/ });
+  const before = withAdmission({}, { network, ssl: false }, false);
+  assert.equal(withAdmission(before, { network }, false), before);
+  assert.match(admissionWarnings(before, { network }, false).join(), /run "pg_replica secure" and repeat/);
 });
 
 test("allow keeps a rule that admits clients without TLS, until --ssl replaces it", () => {
