@@ -65,6 +65,7 @@ const isAdapter = (path) => asCore(path).startsWith("agent/adapters/");
 const pureImports = new Set([
   ...["Queue", "ServerError", "isFullDisk", "checkMeta", "parseFindings"],
   ...["parseConninfo", "secretsIn", "withoutSecrets", "withParameters", "receiverConninfo", "requiresTls"],
+  ...["withRequiredTls", "withRemoteTls", "lacksTls"],
   ...["ConninfoError", "describeConninfo", "isCertifiableHost", "isCertifiableName"],
   ...["LoginError", "expandHosts", "serverName", "upstreamFile", "upstreamDsn", "upstreamProblem"],
   ...["describeFiles", "isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],

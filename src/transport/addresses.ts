@@ -2,6 +2,8 @@
 import { isIP } from "node:net";
 import { isUnable, type Unable, unable } from "../control/values/unable.js";
 
+export { isLoopback } from "../control/values/loopback.js";
+
 export interface Address {
   readonly host: string;
   readonly port: number;
@@ -48,8 +50,4 @@ export function parsePeers(text: string, defaultPort: number | null = null): Pee
     peers.push({ name, ...address });
   }
   return peers;
-}
-
-export function isLoopback(host: string): boolean {
-  return /^(?:localhost(?:\.|$)|127\.|::1$)/i.test(host);
 }

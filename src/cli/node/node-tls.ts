@@ -36,6 +36,15 @@ function modeOf(dsn = ""): string {
   return parseConninfo(dsn).get("sslmode") ?? "";
 }
 
+/**
+ * True if the environment may make libpq verify the server, which sslmode=require would undo. A weaker PGSSLMODE does not count,
+ * because the processes that will use the string have another environment.
+ */
+function mayVerifyByEnvironment(dsn: string): boolean {
+  const { PGSERVICE, PGSSLMODE = "" } = process.env;
+  return modeOf(dsn) === "" && (PGSERVICE !== undefined || PGSSLMODE.startsWith("verify"));
+}
+
 function declinesTls({ advertiseDsn, set }: TlsFlags): boolean {
   return parseBoolean(set.ssl ?? "") === false || modeOf(advertiseDsn) === "disable";
 }
@@ -46,7 +55,7 @@ export function withTlsDsn<T extends TlsFlags & Pick<NodeFlags, "port" | "tlsDsn
   // A placeholder would not pass a verification, so the certificates are then left to the operator.
   if (!isOnNetwork(flags) || declinesTls(flags) || modeOf(advertiseDsn).startsWith("verify")) return flags;
   const dsn = advertiseDsn ?? withParameters("", { host: ownHost(flags), port: flags.set.port ?? String(port) });
-  return { ...flags, tlsDsn: withRequiredTls(dsn) };
+  return { ...flags, tlsDsn: mayVerifyByEnvironment(dsn) ? dsn : withRequiredTls(dsn) };
 }
 
 interface JoinedCluster {
@@ -87,7 +96,7 @@ export function planJoinTls(flags: TlsFlags, { members, isFirstMembership }: Joi
 
 /** The connection string with which a new standby cluster follows its upstream. */
 export function upstreamWithTls(dsn: string, flags: TlsFlags): string {
-  return declinesTls(flags) ? dsn : withRemoteTls(dsn);
+  return declinesTls(flags) || mayVerifyByEnvironment(dsn) ? dsn : withRemoteTls(dsn);
 }
 
 export interface ServerTls {

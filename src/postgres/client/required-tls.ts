@@ -1,5 +1,5 @@
 /** Makes a connection string insist on TLS, where libpq would otherwise fall back to clear text. */
-import { isLoopback } from "../../transport/addresses.js";
+import { isLoopback } from "../../control/values/loopback.js";
 import { expandHosts, parseConninfo, withParameters } from "./conninfo.js";
 
 export function isLocalHost(host: string): boolean {
@@ -12,16 +12,11 @@ export function hostsOf(dsn: string): string[] {
     .flatMap((server) => server.get("hostaddr") || server.get("host") || []);
 }
 
-/**
- * Adds sslmode=require, unless the string has a mode that is not left to chance, or a stricter one may be set outside it.
- * Any other PGSSLMODE does not count, because the processes that will use the string have another environment.
- */
+/** Adds sslmode=require, unless the string has a mode that is not left to chance, or names a service that may have one. */
 export function withRequiredTls(dsn: string): string {
   const parameters = parseConninfo(dsn);
   const mode = parameters.get("sslmode");
-  const { PGSERVICE, PGSSLMODE } = process.env;
-  const mayVerify = parameters.has("service") || PGSERVICE !== undefined || PGSSLMODE?.startsWith("verify");
-  const isOpen = mode === undefined ? !mayVerify : mode === "allow" || mode === "prefer";
+  const isOpen = mode === undefined ? !parameters.has("service") : mode === "allow" || mode === "prefer";
   return isOpen ? withParameters(dsn, { sslmode: "require" }) : dsn;
 }
 
