@@ -14,6 +14,7 @@ import {
   drawRotations,
   drawSites,
   drawSwaps,
+  drawUnloggedRows,
   drawUpdates,
   drawWalLoss,
 } from "../world/conditions/features.js";
@@ -79,6 +80,7 @@ export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
     runsOperations: given === undefined && (options.stack === "features" || drawOperations(seed)),
     // A restart waits for some quiet seconds, which a shorter schedule would rarely have.
     ...(given === undefined && drawUpdates(seed) && { installsUpdates: true, faultsMs: 12_000 + 8 * knobs.leaseMs }),
+    hasUnloggedRows: given === undefined && drawUnloggedRows(seed),
     takesBackups: given === undefined && (options.stack === "features" || drawBackups(seed)),
     // The model has no second cluster that could follow a restore, and no operator who replaces the only restored copy.
     ...(given === undefined &&

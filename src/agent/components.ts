@@ -3,6 +3,7 @@
 import type { AgentConfig } from "../control/config/agent-config.js";
 import { notUnderstood } from "../control/consensus/protocol.js";
 import { bracketed } from "../control/diagnosis/view.js";
+import { lacksRetained } from "../control/failover/full-volume.js";
 import { leaseTimings, maxRoundTripMs } from "../control/failover/lease.js";
 import { isMissed } from "../control/membership/missed.js";
 import type { HeardGossip } from "../control/peers/heard.js";
@@ -424,7 +425,16 @@ export class Components {
     this.operations = new OperationRunner({ ...context, driver }, call);
     const preflight = (target: string | null, force: boolean) => call("preflight", { target, force });
     this.switchovers = new ScheduledSwitchovers({ clock, driver, submit, preflight, log });
-    this.updates = new UpdateMonitor({ clock, log, config, findUpdate: env.findUpdate, isServerUp, view, call });
+    this.updates = new UpdateMonitor({
+      clock,
+      log,
+      config,
+      findUpdate: env.findUpdate,
+      isServerUp,
+      view,
+      call,
+      lacksRetained: (id) => lacksRetained({ state: context.state(), gossip: context.gossip }, id),
+    });
     this.staging = new Staging({
       ...context,
       store,

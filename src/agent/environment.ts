@@ -168,7 +168,7 @@ export interface Postmaster {
   waitForShutdownCheckpoint(timeoutMs: number): Promise<Lsn>;
   /** Without it, a shutdown never appears to advance. @throws after a torn read of pg_control */
   shutdownProgress?(): ShutdownProgress;
-  /** The size of the unlogged tables' files, which exist only on a primary. */
+  /** The size of the files of unlogged tables and sequences, which exist only on a primary. */
   unloggedBytes(): Promise<number>;
   /** Also works on a standby. */
   hasUnloggedTables(): Promise<boolean>;

@@ -65,7 +65,7 @@ interface StepsOptions {
 }
 
 export function createReconciler(
-  env: Pick<Environment, "server" | "link" | "store">,
+  env: Pick<Environment, "server" | "link" | "store" | "postmaster">,
   context: NodeContext,
   options: StepsOptions,
 ): Reconciler {
@@ -91,6 +91,7 @@ export function createReconciler(
   const switchover = new Switchover(
     withServer(env, {
       ...context,
+      postmaster: env.postmaster,
       hooks,
       poolers,
       retention,

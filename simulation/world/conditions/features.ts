@@ -33,6 +33,7 @@ const rotationStream = 110;
 const swapStream = 90;
 const absenceStream = 91;
 const backupStream = 100;
+const unloggedStream = 170;
 const never = Number.POSITIVE_INFINITY;
 const policies: readonly QuorumPolicy[] = [
   { second_site: "preferred" },
@@ -77,6 +78,10 @@ export function drawOperations(seed: number): boolean {
 
 export function drawUpdates(seed: number): boolean {
   return new Random(seed, updateStream).chance(0.1);
+}
+
+export function drawUnloggedRows(seed: number): boolean {
+  return new Random(seed, unloggedStream).chance(0.1);
 }
 
 export function drawGenerations(seed: number): boolean {

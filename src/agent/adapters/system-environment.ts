@@ -26,6 +26,7 @@ import { findReceivedWal, findWalEnd, readWal, streamWal } from "../../postgres/
 import { oldestWalLsn } from "../../postgres/wal/wal-files.js";
 import { removeFileDurably } from "../../storage/durable-file.js";
 import { probeWrite } from "../../storage/index.js";
+import { Queue } from "../../storage/queue.js";
 import type { OnCall } from "../../storage/state-dir-lock.js";
 import { presented } from "../../transport/credentials.js";
 import { addressesOf, createTransport, requireFreePort, rpcRequest } from "../../transport/index.js";
@@ -197,8 +198,9 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
     readControlFile: () => pollControlFile(pgdata),
     walFreeBytes: () => walVolumeFreeBytes(pgdata),
     oldestWalLsn: () => oldestWalLsn(pgdata),
-    unloggedBytes: () => unloggedBytes(pgdata),
-    hasUnloggedTables: () => hasUnloggedTables(pgdata),
+    // A scan outlasts its caller on slow storage. Scans that piled up would use the threads that the Raft log needs.
+    unloggedBytes: new Queue().coalesce(() => unloggedBytes(pgdata)),
+    hasUnloggedTables: new Queue().coalesce(() => hasUnloggedTables(pgdata)),
     probeWalWrite: () => probeWrite(join(pgdata, "pg_wal")),
     findWalEnd: (timeline, from) => findWalEnd(pgdata, timeline, from),
     findReceivedWal: (timeline, from, receivedLsn) => findReceivedWal(pgdata, timeline, from, receivedLsn),

@@ -4,7 +4,6 @@
  */
 
 import { describeError } from "../../control/errors.js";
-import { whyNotForRoom } from "../../control/failover/full-volume.js";
 import {
   candidateLimitMs,
   drainTimeoutMs,
@@ -12,6 +11,7 @@ import {
   notReadyFor,
 } from "../../control/failover/switchover.js";
 import type { SwitchoverProgress } from "../../control/peers/gossip.js";
+import { refusalForUnloggedRows, whyTargetWouldLose } from "../../control/server/automatic-switchover.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { CommandBody } from "../../control/state/entries.js";
 import { describeDrainTimeout } from "../../control/state/history-texts.js";
@@ -22,6 +22,7 @@ import { isUnable, unableBecause } from "../../control/values/unable.js";
 import type { OpenTransaction } from "../../postgres/access/open-transactions.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
+import type { Postmaster } from "../environment.js";
 import { CommandError } from "../errors.js";
 import type { Cancellation } from "../runtime/cancellation.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
@@ -32,6 +33,7 @@ import type { ExitNotice } from "./exit-notice.js";
 
 export interface SwitchoverOptions extends NodeContext {
   readonly server: Pick<LocalServer, "checkpoint" | "holdTransactions" | "openTransactions">;
+  readonly postmaster: Pick<Postmaster, "unloggedBytes" | "hasUnloggedTables">;
   readonly hooks: Pick<Hooks, "preSwitchover" | "repeatRole">;
   readonly poolers: DrainParticipants;
   readonly retention: { beforeSwitchover(): Promise<void> };
@@ -124,6 +126,7 @@ export class Switchover {
     let hook: AbortController | null = null;
     try {
       while (!poolers.areKnown) await this.#nextPoll(signal);
+      const requireNoUnloggedRows = await this.#guardUnloggedRows(signal);
       await this.#await(this.#options.retention.beforeSwitchover(), signal);
       await this.#checkpoint(signal);
       if (config().preSwitchover) {
@@ -134,6 +137,7 @@ export class Switchover {
       }
       const timeoutMs = drainTimeoutMs(drain, config().drainTimeoutMs, poolers.connected().length > 0);
       if (timeoutMs > 0) failUnlessForced(await this.#drain(timeoutMs, () => this.#nextPoll(signal)));
+      await requireNoUnloggedRows?.();
       signal.throwIfAborted();
       const why = this.#whyNoCandidate();
       if (why !== null) throw new Error(why);
@@ -147,6 +151,23 @@ export class Switchover {
       if (hook !== null) hooks.repeatRole();
       throw error;
     }
+  }
+
+  /**
+   * Throws if unlogged tables have rows that this switchover must keep. Returns the check to repeat after the drain, or null if
+   * there are no such tables, so that clients do not wait for a scan. A scan has no time limit, because a large database needs long.
+   */
+  async #guardUnloggedRows(signal: AbortSignal): Promise<(() => Promise<void>) | null> {
+    const { postmaster, state } = this.#options;
+    const refusal = refusalForUnloggedRows(state());
+    if (refusal === null) return null;
+    this.#report("looking for unlogged tables");
+    if (!(await this.#await(postmaster.hasUnloggedTables(), signal))) return null;
+    const requireNoRows = async () => {
+      if ((await this.#await(postmaster.unloggedBytes(), signal)) > 0) throw new Error(refusal);
+    };
+    await requireNoRows();
+    return requireNoRows;
   }
 
   /**
@@ -304,7 +325,7 @@ export class Switchover {
   #whyNoCandidate(lsn: Lsn = "0/0"): string | null {
     const { clock, state, gossip, health } = this.#options;
     const input = { now: clock.now(), state: state(), gossip, lsn };
-    return notReadyFor(input) ?? (health.wantsToLeave ? whyNotForRoom(input) : null);
+    return notReadyFor(input) ?? whyTargetWouldLose(input, health.wantsToLeave);
   }
 
   #report(text: string, draining = false): void {

@@ -23,7 +23,7 @@ import { modeOf } from "../runtime/mode.js";
 import type { LeaseKeeper } from "./lease.js";
 import type { NodeRecord } from "./node-record.js";
 import type { ServerStatus } from "./status.js";
-import { unloggedLoss } from "./unlogged.js";
+import { scanTimeoutMs } from "./unlogged.js";
 
 export interface RestartInPlaceOptions extends NodeContext {
   readonly store: Pick<StateStore, "readFile" | "writeFile">;
@@ -68,8 +68,8 @@ export class RestartInPlace {
   readonly #options: RestartInPlaceOptions;
   #note: Note | null = null;
   readonly #writes = new Queue();
-  /** Settles when it is known whether the stop of the service would lose unlogged rows. */
-  #hasUnloggedRows: Promise<boolean> | null = null;
+  /** The search for unlogged rows that a stop of the service has begun. */
+  #scan: { readonly hasRows: Promise<boolean>; readonly untilMs: number } | null = null;
   /** Null until the search has begun, and true while it runs. */
   #mayHaveUnloggedTables: boolean | null = null;
   readonly #startedAtMs: number;
@@ -173,15 +173,32 @@ export class RestartInPlace {
    * unlogged tables have rows. Nobody can tell such a stop from the first half of a restart.
    */
   serverStopping(): void {
-    const { clock, state, selfId, selfName, serverStatus } = this.#options;
-    if (this.isPlanned || serverStatus.leaving || this.#hasUnloggedRows !== null || this.whyNot() !== null) return;
+    const { clock, state, selfId, serverStatus } = this.#options;
+    if (this.isPlanned || serverStatus.leaving || this.#scan !== null || this.whyNot() !== null) return;
     const hasSuccessor = wouldFailOver(state(), selfId);
     // Plan first, because the server may exit and `prepare` may run before the tables have been measured.
     void this.plan(hasSuccessor ? defaultRestartWaitMs : 0);
-    this.#hasUnloggedRows = unloggedLoss(clock, selfName, this.unloggedBytes()).then((loss) => {
-      if (loss === null && hasSuccessor) this.cancel();
-      return loss !== null;
-    });
+    const hasRows = this.unloggedBytes().then(
+      (bytes) => {
+        if (bytes === 0 && hasSuccessor && this.#scan !== null) this.cancel();
+        return bytes > 0;
+      },
+      () => true,
+    );
+    this.#scan = { hasRows, untilMs: clock.now() + scanTimeoutMs };
+  }
+
+  /**
+   * Returns true if the stopped server may have unlogged rows. The scan has had the whole shutdown, which is long where the
+   * storage is slow. It gets little more, because the machine may be about to go down before the shutdown is recorded.
+   */
+  async #endScan(): Promise<boolean> {
+    const { clock } = this.#options;
+    if (this.#scan === null) return false;
+    const hasRows = await withTimeout(clock, Math.max(0, this.#scan.untilMs - clock.now()), this.#scan.hasRows);
+    // A later result must not cancel a restart for which the token has been kept.
+    this.#scan = null;
+    return hasRows ?? true;
   }
 
   cancel(): void {
@@ -194,7 +211,7 @@ export class RestartInPlace {
    */
   async keepToken(token: Token, shutdownLsn: Lsn): Promise<boolean> {
     const { state, record, submit, log } = this.#options;
-    const hasUnloggedRows = this.isPlanned && this.#hasUnloggedRows !== null && (await this.#hasUnloggedRows);
+    const hasUnloggedRows = this.isPlanned && (await this.#endScan());
     const note = this.#note;
     if (note === null || !this.isPlanned || !tokensEqual(state().current, token) || state().handover !== null)
       return false;

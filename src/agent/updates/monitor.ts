@@ -14,6 +14,7 @@ import {
 } from "../../control/server/updates.js";
 import type { Finding } from "../../control/values/findings.js";
 import type { MemberView, NodeView } from "../../control/view/node-view.js";
+import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Environment } from "../environment.js";
 import { planFor, type RestartOrder } from "../operations/rolling-restart/plan.js";
@@ -28,6 +29,8 @@ export interface UpdateMonitorOptions extends Pick<NodeContext, "clock" | "log" 
   readonly isServerUp: () => boolean;
   readonly view: () => NodeView;
   readonly call: StepContext["call"];
+  /** True if that standby lacks a slot or unarchived WAL. */
+  readonly lacksRetained: (id: NodeId) => boolean;
 }
 
 /** Lets the package manager reach its next package, and a server that has just restarted show that it stays up. */
@@ -187,14 +190,14 @@ export class UpdateMonitor {
 
   /** @throws if the server would not start again */
   async #chooseOrder(view: NodeView, down: readonly MemberView[]): Promise<RestartOrder> {
-    const { call } = this.#options;
+    const { call, lacksRetained } = this.#options;
     const node = view.self.name;
     const isPrimary = isOwnPrimary(view);
     // A switchover would empty the unlogged tables, which Debian's restart keeps. One that has failed is not repeated.
     // With a member down, the successor could need the vote or the confirmations of the server that is restarting.
     const isFirstChoice = isPrimary && this.#attempts === 0 && down.length === 0;
     const maySwitchOver = isFirstChoice && (await call("unloggedWarning", {}).catch(describeError)) === null;
-    for (const to of maySwitchOver ? successorsAfterUpdate(view) : []) {
+    for (const to of maySwitchOver ? successorsAfterUpdate(view, lacksRetained) : []) {
       const isSafe = await call("preflight", { target: to }).then(
         () => true,
         () => false,

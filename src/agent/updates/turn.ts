@@ -2,6 +2,7 @@
 import { activeOperation, operationName } from "../../control/operations/progress.js";
 import type { MemberView, NodeView } from "../../control/view/node-view.js";
 import { leadingMember } from "../../control/view/progress.js";
+import type { NodeId } from "../../raft/types.js";
 import { rankSuccessors } from "../operations/rolling-restart/plan.js";
 import { isFollowing, serversInService } from "../operations/rolling-restart/servers.js";
 
@@ -39,15 +40,16 @@ export function yieldsToStandbys(view: NodeView): boolean {
 }
 
 /**
- * The best comes first. Nobody has agreed to this switchover, so it must not leave the site or lose a slot. A standby
- * that already runs a newer release is preferred, because it will not need another switchover.
+ * The best comes first. Nobody has agreed to this switchover, so it must not leave the site, or lose a slot or
+ * unarchived WAL. A standby that already runs a newer release is preferred, because it will not need another switchover.
  */
-export function successorsAfterUpdate(view: NodeView): string[] {
+export function successorsAfterUpdate(view: NodeView, lacksRetained: (id: NodeId) => boolean): string[] {
   const self = view.members.find(({ id }) => id === view.self.id);
-  if (self?.foreignSlots !== undefined) return [];
   const minor = ({ serverVersion }: MemberView) => Number(serverVersion?.split(".")[1] ?? 0);
   return rankSuccessors(view, otherServers(view))
-    .filter((member) => member.tags.site === self?.tags.site && !runsReplacedServer(member))
+    .filter(
+      (member) => member.tags.site === self?.tags.site && !runsReplacedServer(member) && !lacksRetained(member.id),
+    )
     .sort((a, b) => b.tags.failoverPriority - a.tags.failoverPriority || minor(b) - minor(a))
     .map(({ name }) => name);
 }

@@ -31,8 +31,8 @@ export async function runRestart(agent: AgentClient, options: RestartOptions, te
   // Whoever names a candidate asks for a switchover, and is asked about the unlogged tables below.
   const keepsUnloggedRows = options.candidate === null;
   const mayChoose = options.rolling && keepsUnloggedRows && options.inPlace !== true;
-  const hasUnloggedRows = mayChoose && (await readUnloggedWarning(agent)) !== null;
-  const order = planRestart(view, hasUnloggedRows ? { ...options, inPlace: true } : options, pending);
+  const unloggedWarning = mayChoose ? await readUnloggedWarning(agent) : null;
+  const order = planRestart(view, unloggedWarning === null ? options : { ...options, inPlace: true }, pending);
   const { restarts, switchover } = order;
   const { deadlineMs: timeoutMs, drain } = options;
   const plan = planFor(view, order, pending, { timeoutMs, keepsUnloggedRows, ...(drain && { drain }) });
@@ -50,8 +50,12 @@ export async function runRestart(agent: AgentClient, options: RestartOptions, te
     warnOfSlots(view, switchover.to, terminal);
     warnOfArchiving(view, switchover.to, terminal, pending.get(switchover.to)?.settings.includes("archive_mode"));
   }
-  if (hasUnloggedRows && restarts.includes(plan.primary ?? ""))
-    terminal.note(`${plan.primary} stays the primary, because a switchover would empty its unlogged tables`);
+  if (unloggedWarning !== null && restarts.includes(plan.primary ?? "")) {
+    terminal.note(unloggedWarning);
+    terminal.note(
+      `${plan.primary} stays the primary and restarts in place; to switch over anyway, add --candidate NODE`,
+    );
+  }
   const loss = switchover === null || keepsUnloggedRows ? "" : await warnOfUnloggedData(agent, terminal);
   warnOfRestarts(view, order, terminal);
   const changes = plan.steps.filter(({ action }) => action === "restart" || action === "switchover");

@@ -61,7 +61,7 @@ import { tagsSchema } from "../state/tags.js";
 import { parse } from "../values/schema.js";
 import { formatToken, tokensEqual } from "../values/token.js";
 import { applyFeatureEntry, withFeatureEffects } from "./feature-entries.js";
-import { raiseProtocol } from "./protocol.js";
+import { protocolOf, raiseProtocol } from "./protocol.js";
 
 /** Shortest lease that may be committed (docs/internals/decisions.md D6). */
 const minimumLeaseMs = 500;
@@ -471,9 +471,10 @@ function startSwitchover(state: ControlState, command: CommandOf<"handover">, pl
   if (!state.members.some((member) => member.id !== holder && isElectable(member))) {
     return refuse(state, "no-candidate", "there is no other data node that may be promoted");
   }
+  const automatic = command.why !== undefined && protocolOf(state) >= 6 && { isAutomatic: true };
   const next: ControlState = {
     ...state,
-    handover: { from, target, atIndex: place.index, ...(drain && { drain }), ...(step && { step }) },
+    handover: { from, target, atIndex: place.index, ...(drain && { drain }), ...(step && { step }), ...automatic },
   };
   const name = holder === null ? null : nodeName(state, holder);
   const to = target === null ? "the most advanced node" : nodeName(state, target);

@@ -5,7 +5,7 @@
 
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { Member } from "../state/member.js";
-import { byPreference, currentHolder, isElectable, nodeName } from "../state/queries.js";
+import { byPreference, currentHolder, isElectable } from "../state/queries.js";
 import type { LeaderInput } from "./decisions.js";
 import { mayHolderResume } from "./holder.js";
 import { heardWithin } from "./presence.js";
@@ -26,20 +26,6 @@ export function lacksRetained({ state, gossip }: Pick<LeaderInput, "state" | "go
 export function howToGiveUpRetained(candidate: string): string {
   const loss = `${candidate} lacks a replication slot or unarchived WAL`;
   return `${loss}; free space, or accept that loss with "pg_replica failover --candidate ${candidate}"`;
-}
-
-/**
- * Returns why the switchover that a full primary has requested must not go on, or null. Its target may have made room since
- * the request, but gives up nothing more once it knows of it.
- */
-export function whyNotForRoom(input: Pick<LeaderInput, "state" | "gossip">): string | null {
-  const { handover } = input.state;
-  // An operator's failover is always forced.
-  if (handover === null || handover.target === null || handover.drain?.force === true) return null;
-  const name = nodeName(input.state, handover.target);
-  if (lacksRetained(input, handover.target)) return howToGiveUpRetained(name);
-  const applied = input.gossip.get(handover.target)?.gossip.applied ?? 0;
-  return applied < handover.atIndex ? `${name} has not learned of the switchover` : null;
 }
 
 export type AfterFullVolume =

@@ -94,6 +94,8 @@ export const coreStateSchema = s.object({
       drain: s.optional(drainSchema),
       demotion: s.optional(demotionSchema),
       step: s.optional(stepIdSchema),
+      /** The cluster itself has requested it, for room or for the preferred site. Recorded from protocol 6 on. */
+      isAutomatic: s.optional(v.boolean()),
     }),
   ),
   /** Present in a standby cluster. The phase is then steady, and `current` names no promotion. */

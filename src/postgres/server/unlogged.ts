@@ -1,9 +1,16 @@
-/** Measures unlogged tables by their files, which covers every database without connecting to any. */
-import { readdir, stat } from "node:fs/promises";
+/** Measures unlogged tables and sequences by their files, which covers every database without connecting to any. */
+import { open, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { isMissing } from "../../storage/durable-file.js";
 import { readText } from "../../storage/limited-read.js";
 
+/** The special space at the end of a sequence's only page: SEQ_MAGIC in the machine's byte order, padded to eight bytes. */
+const sequenceMagic = Buffer.from(Uint32Array.of(0x1717, 0).buffer);
+
+/**
+ * Every sequence counts with its one page. Its file cannot show whether it has advanced, because only a shutdown is sure to
+ * write unlogged buffers. The size of a table's file is always current.
+ */
 export async function unloggedBytes(pgdata: string): Promise<number> {
   let bytes = 0;
   for await (const path of unloggedTables(pgdata)) bytes += await mainForkBytes(path);
@@ -15,15 +22,25 @@ export async function hasUnloggedTables(pgdata: string): Promise<boolean> {
   return false;
 }
 
-/** Yields the path of each table's main fork. It reads only the names of all other files. */
+/** Yields the path of the main fork of each table and sequence. It reads only the names of all other files. */
 async function* unloggedTables(pgdata: string): AsyncGenerator<string> {
   for (const directory of await databaseDirectories(pgdata)) {
     for (const name of await readdir(directory).catch(orIfMissing([]))) {
-      // Only unlogged relations have an init fork. A table's is empty, whereas that of an index or sequence is not.
-      if (name.endsWith("_init") && (await sizeOf(join(directory, name))) === 0)
+      // Only unlogged relations have an init fork.
+      if (name.endsWith("_init") && (await isTableOrSequence(join(directory, name)).catch(orIfMissing(false))))
         yield join(directory, name.replace("_init", ""));
     }
   }
+}
+
+/** The init fork of a table is empty. That of an index has pages, as its main fork does even if the table has no rows. */
+async function isTableOrSequence(initFork: string): Promise<boolean> {
+  const { size } = await stat(initFork);
+  if (size < sequenceMagic.length) return true;
+  const file = await open(initFork);
+  const end = Buffer.alloc(sequenceMagic.length);
+  await file.read(end, 0, end.length, size - end.length).finally(() => file.close());
+  return end.equals(sequenceMagic);
 }
 
 async function databaseDirectories(pgdata: string): Promise<string[]> {

@@ -86,7 +86,7 @@ scenario(
     assert.equal(code, 0, err);
     assert.match(err, /a stays the primary/);
     await expectKept();
-    for (const order of [["a"], ["a", "b", "c"]]) {
+    for (const order of [["a"], ["a"], ["a", "b", "c"]]) {
       for (const name of order) await cluster.node(name).stopService();
       for (const name of order.toReversed()) cluster.node(name).startHost();
       await expectKept();
@@ -96,7 +96,11 @@ scenario(
 
 scenario("a switchover asks about unlogged rows, and a rolling restart switches over without them", async (cluster) => {
   assert.match((await pgReplica(cluster, "b", "switchover")).err, /which empties all unlogged tables.*--yes/s);
-  await ask(cluster, "a", "TRUNCATE scratch");
+  await ask(cluster, "a", "CREATE UNLOGGED TABLE indexed (i int PRIMARY KEY, t text, a int[])");
+  for (const index of ["hash (i)", "brin (i)", "gin (a)", "spgist (t)", "gist (point(i, i))"])
+    await ask(cluster, "a", `CREATE INDEX ON indexed USING ${index}`);
+  await ask(cluster, "a", "INSERT INTO indexed VALUES (1, 'one', '{1}')");
+  await ask(cluster, "a", "TRUNCATE scratch, indexed");
   assert.doesNotMatch((await pgReplica(cluster, "b", "switchover")).err, /unlogged/);
   assert.match((await pgReplica(cluster, "b", "restart", "--rolling", "--dry-run")).out, /switch over from a/);
   // Rows that arrive during the standbys' restarts stop the operation before its switchover.
@@ -109,6 +113,37 @@ scenario("a switchover asks about unlogged rows, and a rolling restart switches 
   assert.match((await restart).err, /Run "pg_replica restart a --in-place"/);
   assert.equal(await unloggedRows(cluster, "a"), 1000);
 });
+
+scenario(
+  "an unlogged sequence keeps its value, also on a former standby while another standby is down",
+  async (cluster) => {
+    const [server] = await ask<{ version: string }>(
+      cluster,
+      "a",
+      "SELECT current_setting('server_version_num') AS version",
+    );
+    // Unlogged sequences exist from PostgreSQL 15 on.
+    if (Number(server?.version) < 150_000) return;
+    const moveTo = async (name: string) => {
+      const { code, err } = await pgReplica(cluster, name, "switchover", "--candidate", name, "--yes");
+      assert.equal(code, 0, err);
+      await cluster.waitForHealthy(deadlineMs);
+    };
+    const next = async () => (await ask<{ n: number }>(cluster, "b", "SELECT nextval('tickets')::int AS n"))[0]?.n;
+    await moveTo("b");
+    await ask(cluster, "b", "CREATE UNLOGGED SEQUENCE tickets");
+    assert.equal(await next(), 1);
+    assert.match((await pgReplica(cluster, "a", "restart", "--rolling", "--dry-run")).err, /b stays the primary/);
+    for (const name of ["c", "b"]) await cluster.node(name).stopService();
+    cluster.node("b").startHost();
+    await cluster.waitForPrimary(["b"]);
+    cluster.node("c").startHost();
+    await cluster.waitForHealthy(deadlineMs);
+    assert.equal(await next(), 2);
+    await ask(cluster, "b", "DROP SEQUENCE tickets");
+    await moveTo("a");
+  },
+);
 
 scenario("a used permit cannot be claimed from a copy of the note", async (cluster) => {
   const { node, note } = await stopAndClaim(cluster);

@@ -58,7 +58,10 @@ underLoad(
   "one rolling restart right after a reload lowers all five limits and keeps unlogged rows",
   async (cluster, load) => {
     await fillUnlogged(cluster, "a");
-    assert.match(await succeed(cluster, "switchover", "--dry-run"), /unlogged tables on node "a" hold \d+ kB/);
+    assert.match(
+      await succeed(cluster, "switchover", "--dry-run"),
+      /unlogged tables and sequences on node "a" hold \d+ kB/,
+    );
     await ask(cluster, "a", "ALTER SYSTEM SET max_wal_senders = 2");
     assert.match((await pgReplica(cluster, "a", "restart", "--rolling", "--yes")).err, /this cluster needs 4/);
     const before = await standing(cluster);
@@ -137,7 +140,7 @@ scenario("the primary writes and restarts while both standbys are stopped for ma
   for (const name of ["b", "c"]) cluster.node(name).startHost();
   await expectVoters("a,b,c");
   // The later rolling restarts are to switch over.
-  await ask(cluster, "a", "DROP TABLE scratch");
+  await ask(cluster, "a", "TRUNCATE scratch");
 });
 
 scenario("a rolling restart finishes after its CLI is killed, and restarts each server once", async (cluster) => {
@@ -193,7 +196,7 @@ scenario("a rolling restart keeps other changes out until it is canceled, which 
     assert.equal(code, 1, err);
     assert.match(err, /error: operation \d+ .* was canceled/);
     await session.query("COMMIT");
-    await ask(cluster, before.primary, "INSERT INTO scratch VALUES (1)");
+    await ask(cluster, before.primary, "INSERT INTO scratch VALUES (1); TRUNCATE scratch");
     assert.deepEqual((await standing(cluster)).token, before.token);
   } finally {
     await session.end();

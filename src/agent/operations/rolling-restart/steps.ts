@@ -90,7 +90,6 @@ const steps: Kind<RestartPlan, RestartBaseline>["steps"] = {
       await context.call("preflight", { restart: step.node }).catch((error: unknown) => {
         if (codeOf(error) === "not-ready") throw refusalOf(error);
       });
-      if (plan.keepsUnloggedRows) await requireNoUnloggedRows(context, step.node);
       return baseline;
     },
     async run(context, step, plan, baseline) {
@@ -127,16 +126,6 @@ const steps: Kind<RestartPlan, RestartBaseline>["steps"] = {
 };
 
 export const rollingRestart: Kind<RestartPlan, RestartBaseline> = { steps };
-
-/** The tables were empty when the steps were chosen, but the standbys' restarts have taken time. */
-async function requireNoUnloggedRows({ call }: StepContext, primary: string): Promise<void> {
-  if ((await call("unloggedWarning", {})) === null) return;
-  throw new OperationError(
-    "not-ready",
-    `node "${primary}" was not restarted, because a switchover would empty unlogged tables that may have rows by now`,
-    `Run "pg_replica restart ${primary} --in-place".`,
-  );
-}
 
 async function switchOver(
   context: StepContext,

@@ -12,6 +12,7 @@ import type { Recruit } from "../../state/promotion.js";
 import { byPreference, isElectable, isInPreferredSite, promotionOf, unopenedPromotions } from "../../state/queries.js";
 import { tokensEqual } from "../../values/token.js";
 import type { LeaderAction, LeaderInput } from "../decisions.js";
+import { lacksRetained } from "../full-volume.js";
 import { needsConsent } from "../handicap.js";
 import { hasReportedPosition } from "../presence.js";
 import { hasCaughtUp } from "../quorum/set-change.js";
@@ -46,7 +47,8 @@ export function returnToPreferredSite(input: LeaderInput): LeaderAction | null {
   const openForMs = (gossip.get(holder)?.gossip.atMs ?? Number.NaN) - (entry("opened")?.atMs ?? Number.NaN);
   if (!(Math.abs(openForMs) < catchUpLimitMs) || entry("handover") !== undefined) return null;
   const isSafe = ({ id }: Member) => !hasSet(state.durability) || state.durability.members.includes(id);
-  const isFit = (member: Member) => hasCaughtUp(input, member.id) && !needsConsent(input, member);
+  const isFit = (member: Member) =>
+    hasCaughtUp(input, member.id) && !needsConsent(input, member) && !lacksRetained(input, member.id);
   const target = preferredNodes(input).find((member) => isSafe(member) && isFit(member));
   if (target === undefined) return null;
   const why = `${target.name} has caught up and is in the preferred site`;

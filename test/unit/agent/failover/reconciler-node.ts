@@ -307,7 +307,10 @@ export class Node {
     this.reconciler = new Reconciler({
       ...shared,
       stalls: () => undefined,
-      switchover: new Switchover(shared),
+      switchover: new Switchover({
+        ...shared,
+        postmaster: { unloggedBytes: async () => 0, hasUnloggedTables: async () => false },
+      }),
       walTaker: new WalTaker(shared, shared.serverMonitor, shared.cancellation),
       pledger: new Pledger(shared),
       promoter: new Promoter(shared),

@@ -27,6 +27,10 @@ const defaults = {
   arePoolersKnown: true,
   wantsToLeave: false,
   isCandidateAlive: true,
+  lacksRetainedWal: false,
+  /** Null if there is no unlogged table. */
+  unloggedBytes: null as number | null,
+  scanMs: 0,
   onHold: () => {},
   shutdownLsn: "0/300" as Lsn | null,
   losesProposals: false,
@@ -43,7 +47,11 @@ function primary(change: Partial<Facts> = {}) {
   const events: string[] = [];
   const record = (event: string) => void events.push(event);
   const candidate: Heard = {
-    gossip: gossip(2, { token: cluster.first, applied: Number.MAX_SAFE_INTEGER }),
+    gossip: gossip(2, {
+      token: cluster.first,
+      applied: Number.MAX_SAFE_INTEGER,
+      ...(facts.lacksRetainedWal && { lacksRetainedWal: true }),
+    }),
     get receivedAtMs() {
       return facts.isCandidateAlive ? clock.now() : -60_000;
     },
@@ -67,6 +75,13 @@ function primary(change: Partial<Facts> = {}) {
         else if (events.at(-1) !== "hold") record("hold");
       },
       openTransactions: async () => (facts.open instanceof Error ? Promise.reject(facts.open) : facts.open),
+    },
+    postmaster: {
+      hasUnloggedTables: () => sleep(clock, facts.scanMs).then(() => facts.unloggedBytes !== null),
+      unloggedBytes: async () => {
+        record("measure");
+        return facts.unloggedBytes ?? 0;
+      },
     },
     hooks: {
       preSwitchover: async () => {
@@ -124,6 +139,11 @@ function primary(change: Partial<Facts> = {}) {
       request(drain);
       return run();
     },
+    switchOverAutomatically: () => {
+      cluster.state = { ...cluster.state, protocol: 6 };
+      cluster.apply({ type: "handover", from: cluster.first, target: 2, why: "b is in the preferred site" });
+      return run();
+    },
     restart: (drain?: DrainOptions, check?: () => void) =>
       switchover.drainForRestart(drain, async () => record("restart"), check),
   };
@@ -135,6 +155,33 @@ test("a switchover writes a checkpoint, runs the hook and drains before it stops
   const { switchOver, log } = primary({ preSwitchover: "pause-outbox" });
   assert.deepEqual(await switchOver(shortDrain), ["checkpoint", "pre_switchover", "hold", ...handedOver]);
   assert.deepEqual(log.lines, []);
+});
+
+test("an automatic switchover is canceled at once for unlogged rows, and an operator's then goes on", async () => {
+  const { switchOverAutomatically, switchOver, cluster } = primary({ unloggedBytes: 8192, wantsToLeave: true });
+  assert.deepEqual(await switchOverAutomatically(), ["measure", "cancelHandover"]);
+  assert.match(cluster.state.history.at(-1)?.text ?? "", /unlogged tables.*"pg_replica switchover --candidate b"/);
+  assert.deepEqual(await switchOver(), ["checkpoint", ...handedOver]);
+});
+
+test("an automatic switchover is canceled for unlogged rows that arrive during its drain", async () => {
+  const { switchOverAutomatically, facts } = primary({ unloggedBytes: 0, poolers: ["p"] });
+  facts.onHold = () => Object.assign(facts, { unloggedBytes: 8192 });
+  const events = ["measure", "checkpoint", "hold", "measure", "resume", "cancelHandover"];
+  assert.deepEqual(await switchOverAutomatically(), events);
+});
+
+test("an automatic switchover goes on without unlogged rows, however long the scan takes", async () => {
+  const events = ["measure", "checkpoint", "measure", ...handedOver];
+  assert.deepEqual(await primary({ unloggedBytes: 0 }).switchOverAutomatically(), events);
+  assert.deepEqual(await primary({ scanMs: 20_000 }).switchOverAutomatically(), ["checkpoint", ...handedOver]);
+});
+
+test("only an operator switches over to a standby that lacks a slot or unarchived WAL", async () => {
+  const { switchOverAutomatically, switchOver, cluster } = primary({ lacksRetainedWal: true });
+  assert.deepEqual(await switchOverAutomatically(), ["checkpoint", "cancelHandover"]);
+  assert.match(cluster.state.history.at(-1)?.text ?? "", /b lacks a replication slot or unarchived WAL/);
+  assert.deepEqual(await switchOver(), ["checkpoint", ...handedOver]);
 });
 
 test("by default, a switchover drains only if a pooler is connected", async () => {

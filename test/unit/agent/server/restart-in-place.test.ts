@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { sleep } from "../../../../src/agent/runtime/clock.js";
 import { RestartInPlace, type RestartInPlaceOptions } from "../../../../src/agent/server/restart-in-place.js";
 import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
 import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
@@ -188,6 +189,22 @@ for (const [what, measure, isKept] of [
     assert.equal(inPlace.waitMs() > 0, isKept);
     await host.clock.advance(30_000);
     assert.equal(inPlace.waitMs(), 0);
+    assert.equal(await host.claim(), isKept);
+  });
+}
+
+for (const [shutdownMs, isKept] of [
+  [20_000, false],
+  [1000, true],
+] as const) {
+  test(`a scan that finds no rows after 10 s ${isKept ? "does not cancel the restart after" : "counts during"} a shutdown of ${shutdownMs} ms`, async () => {
+    const host = new Host();
+    host.unloggedBytes = () => sleep(host.clock, 10_000).then(() => 0);
+    const { inPlace } = await host.startPrimaryAgent();
+    inPlace.serverStopping();
+    await host.clock.advance(shutdownMs);
+    assert.equal(await host.clock.finish(inPlace.keepToken(host.cluster.first, shutdownLsn)), isKept);
+    await host.clock.advance(10_000);
     assert.equal(await host.claim(), isKept);
   });
 }

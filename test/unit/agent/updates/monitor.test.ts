@@ -11,6 +11,7 @@ type Case = Partial<Record<"a" | "b" | "c", Partial<MemberView>>> & {
   readonly update?: object;
   readonly config?: object;
   readonly unloggedWarning?: string;
+  readonly lacking?: readonly number[];
   readonly refused?: readonly string[];
 };
 
@@ -26,6 +27,7 @@ async function attempts(given: Case): Promise<string[]> {
     config: () => ({ nodeId: "a", restartAfterUpdate: "auto", ...given.config }),
     findUpdate: async () => ({ ...update, ...given.update }),
     isServerUp: () => true,
+    lacksRetained: (id: number) => given.lacking?.includes(id) === true,
     view: () => primaryView({ members }),
     async call(command: string, { plan }: { plan: RestartPlan }) {
       if (given.refused?.includes(command)) throw new Error("refused");
@@ -64,6 +66,8 @@ const cases: ReadonlyArray<[string, Case, string?]> = [
   ],
   ["avoids a standby that has yet to restart", { b: { replacedPrograms: ["PostgreSQL"] } }, "to c"],
   ["keeps its unlogged data", { unloggedWarning: "warning" }, "in place"],
+  ["avoids a standby that lacks a slot or unarchived WAL", { lacking: [2] }, "to c"],
+  ["restarts in place if every standby lacks a slot or unarchived WAL", { lacking: [2, 3] }, "in place"],
   ["stays in its site", { a: elsewhere }, "in place"],
   ["restarts in place if no switchover is safe", { refused: ["preflight"] }, "in place"],
   [

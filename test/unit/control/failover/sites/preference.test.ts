@@ -64,7 +64,12 @@ function withInterim(cluster: ReturnType<typeof steadyCluster>): Cluster {
 }
 
 /** The target of the switchover that is proposed when both standbys have caught up with node 2, or null. */
-function returnsTo({ state }: Cluster, preferredLibc = "2.36", findings: Finding[] = []): number | null {
+function returnsTo(
+  { state }: Cluster,
+  preferredLibc = "2.36",
+  findings: Finding[] = [],
+  preferred = {},
+): number | null {
   const token = state.current;
   const gossip = heard({
     1: { token },
@@ -76,7 +81,7 @@ function returnsTo({ state }: Cluster, preferredLibc = "2.36", findings: Finding
       collations: { libc: "2.36" },
       readiness: { findings, hbaRevision: 0 },
     },
-    3: { token, collations: { libc: preferredLibc } },
+    3: { token, collations: { libc: preferredLibc }, ...preferred },
   });
   const action = returnToPreferredSite(leaderInput(state, { gossip }));
   if (action === null) return null;
@@ -93,6 +98,10 @@ test("only an interim primary switches over to the preferred site", () => {
 
 test("an interim primary stays if the preferred node has another collation version", () => {
   assert.equal(returnsTo(withInterim(steadyCluster()), "2.41"), null);
+});
+
+test("an interim primary stays if the preferred node lacks a slot or unarchived WAL", () => {
+  assert.equal(returnsTo(withInterim(steadyCluster()), "2.36", [], { lacksRetainedWal: true }), null);
 });
 
 test("an interim primary stays if it could not replicate from the preferred node", () => {
