@@ -32,6 +32,8 @@ const settleMs = 5000;
 /** Without a primary, every file is archived after this time. */
 const primaryTimeoutMs = 30_000;
 const backoff = { firstMs: 5000, longestMs: 300_000 };
+/** A command that rejects existing files never accepts one that the primary has archived. */
+const duplicatesHint = "If the archive already has the files, delete them here; see docs/reference/archive.md.";
 
 export class LeftoverArchiver {
   readonly #options: LeftoverArchiverOptions;
@@ -54,7 +56,7 @@ export class LeftoverArchiver {
   get findings(): Finding[] {
     if (this.#isDone || this.#wait === null || this.#options.clock.now() - this.#wait.sinceMs < stallLimitMs) return [];
     const [cause, fix] = this.#wait.hasFailed
-      ? ["archiving fails", "Correct the error in this node's server log."]
+      ? ["archiving fails", `Correct the error in this node's server log. ${duplicatesHint}`]
       : ["archive_command does not finish", "Check the archive. If the command hangs, end its process."];
     const problem = `it has archived none of the WAL left from its time as the primary ${forOver(stallLimitMs)}, because ${cause}`;
     const outlook = `The node may have the only copy, and tries again within ${backoff.longestMs / 60_000} minutes.`;
@@ -119,7 +121,7 @@ export class LeftoverArchiver {
   }
 
   #reportLost(names: readonly string[], needsRoom: boolean): void {
-    const why = needsRoom ? "its WAL volume is nearly full" : "the archive did not accept them in time";
+    const why = needsRoom ? "its WAL volume is nearly full" : "the server had already overwritten them";
     const what = `gave up ${describeFiles(names)} from its time as the primary, because ${why}`;
     void warnAndRecord(this.#options, what);
   }

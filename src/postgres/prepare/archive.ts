@@ -24,8 +24,6 @@ type Place = Pick<PrepareOptions, "pgdata" | "log">;
 /** Time allowed for archiving one file: `urgent` while something waits for the archive, and otherwise `background`. */
 const fileLimitMs = { urgent: 10_000, background: 300_000 };
 const queueLimitMs = 30_000;
-/** When to give up on a file. A command that rejects existing files never accepts one that the primary has archived. */
-const maxAgeMs = 7 * 86_400_000;
 const spareBytes = 2 ** 30;
 
 /** Keeps a stopped server's queue for `archiveLeftovers`. A failure is logged and does not prevent the start. */
@@ -93,7 +91,7 @@ export async function archiveLeftovers(
       if (++failures === 2 || hasHung) break;
     }
   }
-  if (failure !== null && !request.needsRoom && kept.ageMs < maxAgeMs) return { archived, lost, failure };
+  if (failure !== null && !request.needsRoom) return { archived, lost, failure };
   return { archived, lost: [...lost, ...kept.discard()].sort(), failure: null };
 }
 

@@ -75,11 +75,6 @@ export class LeftoverWal {
     return readFileIfThere(join(this.path, identifierFile)) === readControlFile(this.#pgdata).systemIdentifier;
   }
 
-  /** The time since the last file was added. */
-  get ageMs(): number {
-    return Date.now() - statSync(join(this.path, identifierFile)).mtimeMs;
-  }
-
   /** Adds files of a stopped server's pg_wal. Can be interrupted and repeated. */
   async keep(names: readonly string[]): Promise<void> {
     if (!this.isOfThisDatabase) this.discard();

@@ -1,7 +1,7 @@
 // How `prepare` handles unarchived WAL when the archive fails around a failover.
 // @postgres 14 16
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { formatLsn } from "../../../src/control/values/lsn.js";
@@ -73,7 +73,7 @@ describe("a primary's unarchived WAL", () => {
     await a.start();
   });
 
-  it("is kept while it follows the next primary, and archived when the archive is back", async () => {
+  it("is kept at any age while it follows the next primary, and archived when the archive is back", async () => {
     writeFileSync(unreachable, "");
     await fillSegments(a, 3);
     await caughtUp(a, b);
@@ -87,6 +87,8 @@ describe("a primary's unarchived WAL", () => {
     assert.deepEqual(kept(a), waiting);
     a.standAlone();
     await startsAndStreams(a, b);
+    const { path } = new LeftoverWal(a.pgdata);
+    for (const name of readdirSync(path)) utimesSync(join(path, name), 0, 0);
     const failed = await archiveKept(a);
     assert.match(failed.failure?.text ?? "", /sh exited with status 1/);
     assert.deepEqual(kept(a), waiting);
