@@ -135,6 +135,10 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "operating/subscriptions.md",
     "Logical replication has a standby to wait for, and no consumer is being refused.",
   ],
+  subscriptions: [
+    "operating/subscriptions.md#after-a-restore",
+    "No disabled subscription retains WAL on its publisher.",
+  ],
   topology: [
     "operating/sites.md",
     "The members can keep the site and quorum rules, and each `replicatefrom` names a data node.",

@@ -41,10 +41,10 @@ export interface DoctorFlags extends TargetOptions {
 const columns = ["node", "check", "level", "subject", "blocks", "problem", "fix"];
 
 /**
- * No action clears a past loss, and the pools may never be busy at the same
- * time. These warnings must not stop a script that waits for a healthy cluster.
+ * No action clears a past loss, the pools may never be busy at the same time, and a subscription may be disabled on
+ * purpose. These warnings must not stop a script that waits for a healthy cluster.
  */
-const lasting: ReadonlySet<string> = new Set(["loss", "pools"]);
+const lasting: ReadonlySet<string> = new Set(["loss", "pools", "subscriptions"]);
 
 /** @throws CliError after printing the report, if it contains errors */
 export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise<void> {

@@ -1,18 +1,18 @@
 /** Removes from a stopped copy of a node everything that would reach its original. Every step can be repeated. */
 
 import { existsSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import pg from "pg";
 import { shellSettings } from "../../control/config/hooks.js";
 import { databaseOf } from "../../postgres/client/conninfo.js";
 import { parameterFile } from "../../postgres/config/render.js";
 import { writeNodeConfiguration } from "../../postgres/config/settings.js";
-import { readStartSettings } from "../../postgres/config/start-settings.js";
+import { parseList, readStartSettings } from "../../postgres/config/start-settings.js";
 import { changeSettingsFile, parseSettings } from "../../postgres/formats/config-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { parkingPlace } from "../../postgres/replication/marker.js";
 import { detachSubscriptionsSql } from "../../postgres/replication/subscriptions.js";
-import { withSocketDirectory } from "../../postgres/server/isolation.js";
+import { noJobs, withSocketDirectory } from "../../postgres/server/isolation.js";
 import { isolatedServer, runSingleUserSql, runTool, type SingleUser, ToolError } from "../../postgres/server/tools.js";
 import { forgetChosenTimeline } from "../../postgres/wal/chosen-timeline.js";
 import { emptyDirectory } from "../../storage/deletion.js";
@@ -26,14 +26,15 @@ import {
 import type { Terminal } from "../output/terminal.js";
 import type { LocalNode } from "./local-node.js";
 
-/** The settings that run the operator's programs, with the values that turn them off. An empty archive_command keeps all WAL. */
-const commands: Readonly<Record<string, string>> = {
+/** The settings that run the operator's programs and jobs, with the values that turn them off. An empty archive_command keeps all WAL. */
+export const commands: Readonly<Record<string, string>> = {
   archive_command: ":",
   archive_library: "",
   archive_cleanup_command: "",
   recovery_end_command: "",
   restore_command: "",
   ...Object.fromEntries(shellSettings.map((name) => [name, ""])),
+  ...noJobs,
 };
 
 /** The entries of the state directory that describe the copy itself. */
@@ -44,9 +45,8 @@ const memberSettings =
   /^(pg_replica\.(tags|clone_from|required_standbys|reload_generation)|primary_(conninfo|slot_name)|synchron(ous_standby_names|ized_standby_slots)|recovery_(min_apply_delay|target\w*))$/;
 
 export async function detachConfiguration(node: LocalNode, terminal: Terminal): Promise<void> {
-  const { pgdata, configFile } = node;
+  const { configFile } = node;
   const own = join(dirname(configFile), "pg_replica.conf");
-  const automatic = join(pgdata, "postgresql.auto.conf");
   // Move the cluster's parameters into the node's own file, because the new cluster's first configuration would replace
   // them.
   const shared = parseSettings(readFileIfThere(parameterFile(configFile)) ?? "");
@@ -56,17 +56,32 @@ export async function detachConfiguration(node: LocalNode, terminal: Terminal): 
   // Remove the saved settings, because the fallback after a failed start would restore the original's archive_command.
   for (const name of ["pgsql_tmp.pg_replica.state", "pg_replica.cluster.state"])
     removeFileDurably(join(dirname(configFile), name));
+  await turnOffCommands(node, terminal);
+}
 
-  for (const file of [configFile, own, automatic]) {
+/** Returns those of `commands` that are on. Only pg_cron runs without being set. */
+function activeCommands(values: ReadonlyMap<string, string>): Record<string, string> {
+  const libraries = parseList(values.get("shared_preload_libraries") ?? "");
+  const hasCron = libraries.some((library) => basename(library, ".so") === "pg_cron");
+  const isOn = (name: string, off: string) => (values.get(name) ? values.get(name) !== off : hasCron && name in noJobs);
+  return Object.fromEntries(Object.entries(commands).filter(([name, off]) => isOn(name, off)));
+}
+
+/** Turns off `commands`, also where an included file sets them, and removes `memberSettings`. */
+export async function turnOffCommands(
+  node: Pick<LocalNode, "pgdata" | "configFile" | "settings">,
+  terminal: Terminal,
+): Promise<void> {
+  const { pgdata, configFile } = node;
+  const automatic = join(pgdata, "postgresql.auto.conf");
+  for (const file of [configFile, join(dirname(configFile), "pg_replica.conf"), automatic]) {
     const edits = [...parseSettings(readFileIfThere(file) ?? "").keys()]
       .filter((name) => name in commands || memberSettings.test(name))
       .map((name) => [name, file === automatic ? null : (commands[name] ?? null)]);
     if (edits.length > 0) changeSettingsFile(file, Object.fromEntries(edits));
   }
-  const active = (values: ReadonlyMap<string, string>) =>
-    Object.fromEntries(Object.entries(commands).filter(([name, off]) => (values.get(name) || off) !== off));
-  const stillActive = async () => active((await readStartSettings(node)).values);
-  const before = active(node.settings);
+  const stillActive = async () => activeCommands((await readStartSettings(node)).values);
+  const before = activeCommands(node.settings);
   writeNodeConfiguration(pgdata, { ...before, ...(await stillActive()) }, configFile);
   // Turn off the rest in postgresql.auto.conf, which is the only file that overrides a container's arguments.
   changeSettingsFile(automatic, await stillActive());

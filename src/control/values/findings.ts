@@ -57,6 +57,7 @@ export type CheckName =
   | "storage"
   | "streaming"
   | "streams"
+  | "subscriptions"
   | "topology"
   | "unresponsive"
   | "update"

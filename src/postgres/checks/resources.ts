@@ -26,6 +26,8 @@ export type ResourceUse = {
   readonly otherWorkers: number;
   /** One for each enabled subscription, and one to synchronize a table. */
   readonly subscriptionWorkers: number;
+  /** Those that are disabled, but have a slot. */
+  readonly disabledSubscriptions: readonly string[];
   readonly slots: readonly string[];
   /** Consumers that stream without a slot. */
   readonly slotlessSenders: number;
@@ -48,6 +50,8 @@ SELECT pg_is_in_recovery() AS "inRecovery", current_setting('max_worker_processe
     + least(1, current_setting('max_logical_replication_workers')::int) AS "otherWorkers",
   (SELECT least(count(*) + least(count(*), 1), current_setting('max_logical_replication_workers')::int)
     FROM pg_subscription WHERE subenabled) AS "subscriptionWorkers",
+  ARRAY(SELECT subname::text FROM pg_subscription WHERE NOT subenabled AND subslotname IS NOT NULL ORDER BY 1)
+    AS "disabledSubscriptions",
   ARRAY(SELECT slot_name::text FROM pg_replication_slots WHERE NOT temporary) AS slots,
   (SELECT count(*) FROM pg_stat_get_wal_senders() w WHERE w.state IN ('catchup', 'streaming')
     AND NOT EXISTS (SELECT FROM pg_replication_slots s WHERE s.active_pid = w.pid)) AS "slotlessSenders"`;
@@ -63,7 +67,19 @@ export function checkResources(use: ResourceUse, cluster: ClusterNeeds): Finding
     ...checkWorkers(use),
     ...checkSlots(use, userSlots, cluster.otherNodes),
     ...checkSenders(use, userSlots + use.slotlessSenders, cluster.otherNodes),
+    ...checkSubscriptions(use),
   ];
+}
+
+/** A restore leaves subscriptions disabled, and its warning is shown only once. */
+function checkSubscriptions({ inRecovery, disabledSubscriptions }: ResourceUse): Finding[] {
+  if (inRecovery) return [];
+  return disabledSubscriptions.map((name) => {
+    const problem = `subscription "${name}" is disabled, so its slot retains WAL on the publisher`;
+    const fix =
+      "If a restore or a forced promotion disabled it, it may lack rows: drop it, empty its tables and create it again. Otherwise run ALTER SUBSCRIPTION ... ENABLE.";
+    return warning("subscriptions", name, problem, fix);
+  });
 }
 
 function shortage(name: string, needed: number, problem: string): Finding {

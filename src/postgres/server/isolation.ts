@@ -31,6 +31,9 @@ export const isolation: Settings = {
  */
 export const noWorkers: Settings = { max_worker_processes: "0" };
 
+/** Stops the jobs of pg_cron 1.6 or later, in a server that needs its workers. pg_cron reads cron.max_running_jobs = 0 as 1. */
+export const noJobs: Settings = { "cron.launch_active_jobs": "off" };
+
 /** For a node's own data, whose WAL a rewind or a rollback needs. */
 export const allWalKept: Settings = { wal_keep_size: "1000000" };
 

@@ -9,9 +9,11 @@ import { readSettings } from "../../../src/features/backups/cli/settings.js";
 import { parseWish } from "../../../src/features/backups/state/target.js";
 import { markTargetUsed, requireNoBackups, requireUnusedTarget } from "../../../src/features/restore/cli/unattended.js";
 import { temporaryDirectory } from "../../harness/installation.js";
+import { findPlace, Server } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
 import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
-import { subscribeSql, subscriptionSql } from "../../support/restores.js";
+import { subscriptionSql } from "../../support/restores.js";
 
 withMachines("setup --restore", () => {
   const shared = temporaryDirectory();
@@ -31,23 +33,42 @@ withMachines("setup --restore", () => {
     return machine;
   }
 
-  test("a cluster is rebuilt from the repository alone, with its configuration, and continues its backups", async () => {
+  test("a cluster is rebuilt from the repository alone, with its configuration, and continues its backups", async (t) => {
+    const publisher = new Server(await findPlace({ name: "publisher", directory: shared }));
+    t.after(() => publisher.destroy());
+    await (await publisher.init({ wal_level: "logical" })).start();
+    await publisher.query("CREATE TABLE feed AS SELECT 1 AS id; CREATE PUBLICATION feed FOR TABLE feed");
+    const slot = () =>
+      publisher.value("SELECT max(confirmed_flush_lsn)::text FROM pg_replication_slots WHERE NOT active");
     const [a, b, c, d] = await Promise.all([install("a"), install("b"), install("c"), install("d")]);
     await a.run("pg_replica setup --yes --name shop --set pg_replica.failover_timeout_ms=8000");
     await a.run(
       `echo sesame > ${shared}/passphrase; pg_replica config set work_mem=7MB pg_replica.on_role_change=true --yes`,
     );
-    await a.sql(subscribeSql);
+    await a.sql(`CREATE TABLE feed (id int);
+      CREATE SUBSCRIPTION feed CONNECTION 'host=${shared} port=${publisher.port}' PUBLICATION feed`);
+    await a.waitForRows("SELECT srsubstate FROM pg_subscription_rel", "r");
     await a.run(
-      `echo "lock_timeout = 77s" > /etc/tuning.conf; echo "include '/etc/tuning.conf'" >> ${await a.sql("SHOW config_file")}`,
+      `printf '%s\\n' "lock_timeout = 77s" "archive_cleanup_command = 'true'" > /etc/tuning.conf
+      echo "include '/etc/tuning.conf'" >> ${await a.sql("SHOW config_file")}`,
     );
     await a.run(`pg_replica backup setup ${repository} --yes`);
     await a.sql(`CREATE TABLE orders AS SELECT 42 AS id; CREATE VIEW own AS TABLE pg_replica.token;
       SELECT pg_create_restore_point('before the mistake')`);
     await a.sql("DELETE FROM orders");
+    await publisher.query("INSERT INTO feed VALUES (2)");
+    await a.waitForRows("SELECT count(*) FROM feed", "2");
     const segment = await a.sql("SELECT pg_walfile_name(pg_switch_wal())");
     await a.waitForRows(`SELECT last_archived_wal >= '${segment}' FROM pg_stat_archiver`, "t");
     a.destroy();
+    await waitFor("the original to release its slot", async () => (await slot()) !== null);
+    const position = await slot();
+    await publisher.query("INSERT INTO feed VALUES (3)");
+
+    await d.run(`pg_replica restore --into /tmp/copy ${repository}`);
+    const inCopy = await d.run(`cd /tmp; runuser -u postgres -- sh -ec "pg_ctl -s -D copy/data promote
+      psql -XAtq -h /tmp/copy -c 'SHOW cron.launch_active_jobs' -c 'DROP SUBSCRIPTION feed'; pg_ctl -s -D copy/data stop"`);
+    assert.deepEqual([inCopy, await slot()], ["off", position]);
 
     const undecided = `pg_replica setup --yes --restore ${repository}`;
     assert.match(await d.run(undecided, { status: 2 }), /add --without-backups.*add --replace-original/s);
@@ -58,6 +79,8 @@ withMachines("setup --restore", () => {
       await d.sql(`${subscriptionSql}; SHOW archive_mode; SELECT current_setting('pg_replica.on_role_change') = ''`),
       "false\noff\nt",
     );
+    assert.equal(await d.sql("SHOW archive_cleanup_command; DROP SUBSCRIPTION feed"), "");
+    assert.equal(await slot(), position);
     const takeOver = `pg_replica backup setup ${repository} --yes`;
     assert.match(await d.run(takeOver, { status: 2 }), /backups of another cluster.*--replace-original/s);
     assert.equal(await listFiles(), files);
@@ -75,6 +98,8 @@ withMachines("setup --restore", () => {
     assert.equal(await b.sql("SHOW lock_timeout"), "77s");
     assert.match(await b.run("pg_replica config show"), /name: shop/);
     await b.waitForCommand("pg_replica backup list", /(full.*){2}/s);
+    await b.waitForCommand("pg_replica doctor || true", /subscription "feed" is disabled/);
+    assert.deepEqual([await b.sql("TABLE feed"), await slot()], ["1", position]);
 
     await c.run(`pg_replica setup --yes --join ${token} --from-repository`);
     assert.equal(await c.sql("TABLE orders"), "42");

@@ -11,6 +11,7 @@ const defaults: ResourceUse = {
   parallelWorkers: 0,
   otherWorkers: 1,
   subscriptionWorkers: 0,
+  disabledSubscriptions: [],
   slots: memberSlots,
   slotlessSenders: 0,
 };

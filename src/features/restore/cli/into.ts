@@ -18,7 +18,8 @@ import { useLibpqOf } from "../../../postgres/client/libpq.js";
 import { lastConfigFile } from "../../../postgres/config/settings.js";
 import { changeSettings } from "../../../postgres/formats/config-file.js";
 import { findBinaries } from "../../../postgres/generation/binaries.js";
-import { isolation } from "../../../postgres/server/isolation.js";
+import { detachSubscriptionsSql } from "../../../postgres/replication/subscriptions.js";
+import { isolation, noJobs } from "../../../postgres/server/isolation.js";
 import { runTool } from "../../../postgres/server/tools.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
 import { nodeRepository, type Repository } from "../../backups/adapters/config-file.js";
@@ -138,6 +139,8 @@ async function restoreInto(repository: Repository, request: Request, terminal: T
     libraries,
     willArchive: false,
     onProgress: (step, progress) => bar.update(step, progress),
+    // The operator may promote the copy, or start it with other settings.
+    change: async (copy) => void (await copy.query(detachSubscriptionsSql)),
   }).finally(() => bar.end());
   await startReadOnly(home, bindir, libraries ?? (await librariesIn(directory)));
   rmSync(join(home, unfinishedFile));
@@ -162,6 +165,7 @@ async function startReadOnly(home: string, bindir: string, libraries: string): P
   const settings = {
     ...(await recordedSettings(directory, bindir)),
     ...isolation,
+    ...noJobs,
     unix_socket_directories: `"${home}"`,
     port: "5432",
     shared_preload_libraries: libraries,

@@ -6,15 +6,16 @@ import { findAgent } from "../../../cli/client/agent-client.js";
 import { CliError, describeError, OutdatedTargetError } from "../../../cli/errors.js";
 import { ProgressBar } from "../../../cli/output/progress.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
+import { commands, turnOffCommands } from "../../../cli/setup/detach-copy.js";
 import type { SetupFlags } from "../../../cli/setup/flags.js";
 import type { Plan } from "../../../cli/setup/layout.js";
 import { initialHba } from "../../../cli/setup/node-flags.js";
-import { shellSettings } from "../../../control/config/hooks.js";
 import { parseDocument, patchDocument } from "../../../control/config/input.js";
 import { type ConfigDocument, nodeConfig } from "../../../control/state/config.js";
 import { useLibpqOf } from "../../../postgres/client/libpq.js";
 import { installBeforeFirstStart } from "../../../postgres/cluster-config/server-configuration.js";
 import { writeNodeConfiguration } from "../../../postgres/config/settings.js";
+import { readStartSettings } from "../../../postgres/config/start-settings.js";
 import { changeSettings, changeSettingsFile, parseSettings } from "../../../postgres/formats/config-file.js";
 import { parkingPlace } from "../../../postgres/replication/marker.js";
 import { detachSubscriptionsSql } from "../../../postgres/replication/subscriptions.js";
@@ -166,9 +167,10 @@ export function restoreDatabase(
     for (const warning of [...warnings, ...disabled]) terminal.note(`warning: ${warning}`);
     if (lastCommitAt !== null) terminal.note(`the last restored commit was at ${lastCommitAt}`);
     await configure(plan, directory);
-    if (!request.continuesBackups) removeSettings(directory, (name) => shellSettings.includes(name));
-    const configFile = join(directory, "postgresql.conf");
-    await installBeforeFirstStart({ pgdata: directory, bindir, configFile }, nodeConfig(document, nodeId));
+    const server = { pgdata: directory, bindir, configFile: join(directory, "postgresql.conf") };
+    await installBeforeFirstStart(server, nodeConfig(document, nodeId));
+    if (!request.continuesBackups)
+      await turnOffCommands({ ...server, settings: (await readStartSettings(server)).values }, terminal);
     const settings = request.continuesBackups ? request.settings : null;
     mkdirSync(dirname(join(directory, restoredConfigFile)), { recursive: true, mode: 0o700 });
     await installNodeConfig(settings, plan, directory);
@@ -200,16 +202,16 @@ function newDocument(stored: unknown, request: RestoreRequest, major: number, te
   }
   const { stanza } = request.settings;
   const restores = isOwnCommand(document.postgresql?.parameters?.restore_command ?? "") && major >= 14;
-  // A copy's hooks would act on the original's addresses and services.
-  const noHooks = Object.fromEntries(shellSettings.map((name) => [name, null]));
+  // A copy's commands would act on the original's archive, addresses and services.
+  const noCommands = Object.fromEntries(["archive_mode", ...Object.keys(commands)].map((name) => [name, null]));
   const parameters = request.continuesBackups
     ? {
         archive_mode: "on",
         archive_command: archiveCommand(stanza),
         restore_command: restores ? restoreCommand(stanza) : null,
       }
-    : { archive_mode: "off", archive_command: null, restore_command: null, ...noHooks };
-  const nodes = Object.fromEntries(Object.keys(document.nodes ?? {}).map((name) => [name, { parameters: noHooks }]));
+    : { ...noCommands, archive_mode: "off" };
+  const nodes = Object.fromEntries(Object.keys(document.nodes ?? {}).map((name) => [name, { parameters: noCommands }]));
   const patched = patchDocument(document, { postgresql: { parameters }, ...(!request.continuesBackups && { nodes }) });
   // Without the empty lists, the cluster would inherit rules that were removed after the backup.
   return document.postgresql
@@ -238,14 +240,10 @@ async function configure({ bindir, port }: Plan, directory: string): Promise<voi
 
 /** Revocation lists stay, because the new cluster may trust the same CA. `setup` turns off those that do not fit. */
 export function forgetNodeSettings(directory: string): void {
-  removeSettings(directory, (name) => nodeSettings.test(name));
-}
-
-function removeSettings(directory: string, isRemoved: (name: string) => boolean): void {
   for (const path of ["postgresql.conf", "postgresql.auto.conf", "pg_replica.conf"].map((name) =>
     join(directory, name),
   )) {
-    const names = [...parseSettings(readFileIfThere(path) ?? "").keys()].filter(isRemoved);
+    const names = [...parseSettings(readFileIfThere(path) ?? "").keys()].filter((name) => nodeSettings.test(name));
     if (names.length > 0) changeSettingsFile(path, Object.fromEntries(names.map((name) => [name, null])));
   }
 }

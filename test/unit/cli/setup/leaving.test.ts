@@ -9,6 +9,7 @@ import { requireLeavable } from "../../../../src/cli/leave/membership.js";
 import { deleteSetupFiles } from "../../../../src/cli/leave/own-files.js";
 import { foldOwnFiles, moveConfiguration, resetReplication } from "../../../../src/cli/leave/plain-config.js";
 import { carriedFromCommandLine, checkDormantRules } from "../../../../src/cli/node/adopt-access.js";
+import { turnOffCommands } from "../../../../src/cli/setup/detach-copy.js";
 import { obsoleteLists } from "../../../../src/cli/setup/revocation.js";
 import { emptyLocalIni } from "../../../../src/features/proxy/cli/directory/files.js";
 import { choosePoolers, deleteProxyFiles } from "../../../../src/features/proxy/cli/leaving.js";
@@ -16,6 +17,7 @@ import { forgetNodeSettings } from "../../../../src/features/restore/cli/setup.j
 import { dormantRules } from "../../../../src/postgres/config/dormant-rules.js";
 import { readStartSettings } from "../../../../src/postgres/config/start-settings.js";
 import { createAuthority, createRequest, generateKey, issueCertificate } from "../../../../src/transport/pki.js";
+import { fakeTerminal } from "../fake-agent.js";
 
 function createNode(t: TestContext, files: Readonly<Record<string, string>>) {
   const pgdata = mkdtempSync(join(tmpdir(), "pg_replica-leaving-"));
@@ -200,3 +202,19 @@ test("a restored database keeps a revocation list that fits the new CA, and turn
   assert.deepEqual(await obsoleteLists({ ...node, set: {} }, files), {});
   assert.equal((await readStartSettings(node)).values.get("ssl_crl_file"), "list");
 });
+
+const cronCases = [
+  ["pg_cron with its defaults", "shared_preload_libraries = 'pg_replica, pg_cron'", "", "off"],
+  ["pg_cron named by its file", `shared_preload_libraries = '"$libdir/pg_cron.so"'`, "", "off"],
+  ["jobs turned on by ALTER SYSTEM", "shared_preload_libraries = pg_cron", "cron.launch_active_jobs = on", "off"],
+  ["no pg_cron", "shared_preload_libraries = pg_replica", "", undefined],
+] as const;
+
+for (const [what, main, automatic, expected] of cronCases) {
+  test(`a copy with ${what} has ${expected ?? "no setting"} for cron.launch_active_jobs`, async (t) => {
+    const server = createNode(t, { "postgresql.conf": `${main}\n`, "postgresql.auto.conf": `${automatic}\n` });
+    const read = async () => (await readStartSettings(server)).values;
+    await turnOffCommands({ ...server, settings: await read() }, fakeTerminal());
+    assert.equal((await read()).get("cron.launch_active_jobs"), expected);
+  });
+}
