@@ -81,6 +81,7 @@ import {
   cascadeLoop,
   promotionInOtherSite,
   remoteSiteLost,
+  strictStandIn,
   taggedSecondSite,
   taggedStrictStandby,
 } from "./sites.js";
@@ -150,6 +151,7 @@ export const scenarios: readonly Scenario[] = [
   delayedInQuorumMode,
   onlyStandbyIsDelayed,
   taggedSecondSite,
+  strictStandIn,
   taggedStrictStandby,
   promotionInOtherSite,
   remoteSiteLost,

@@ -23,6 +23,39 @@ export const taggedStrictStandby: Scenario = {
   },
 };
 
+export const strictStandIn: Scenario = {
+  name: "strict-stand-in",
+  text: "Under the strict rule, a tagged standby confirms commits while no other can, and a failover still loses none of them.",
+  knobs: { quorum: true, sites: { document: { quorum: { strict: true } }, cascades: false } },
+  async run(script) {
+    const [primary, eligible, tagged] = await script.trio();
+    const setIs = (...hosts: Array<typeof primary>) => {
+      const { members, target } = script.state.durability;
+      return target === null && members.length === hosts.length && hosts.every(({ id }) => members.includes(id));
+    };
+    await script.tag(tagged.id, { nosync: true, nofailover: true });
+    await script.until("the tagged standby to leave the set", () => setIs(primary, eligible));
+
+    script.crashMachine(eligible.id, Number.POSITIVE_INFINITY);
+    await script.until("the tagged standby to stand in", () => setIs(primary, tagged));
+    await script.acknowledged();
+
+    // The only node that may be promoted lacks those commits.
+    script.crashMachine(primary.id, Number.POSITIVE_INFINITY);
+    script.switchOn(eligible.id);
+    await script.sleep(5 * script.leaseMs);
+    script.switchOn(primary.id);
+    await script.until("the tagged standby to leave the set again", () => setIs(primary, eligible));
+    await script.acknowledged();
+
+    const last = await script.steady();
+    script.crashMachine(last.id, Number.POSITIVE_INFINITY);
+    await script.until("a failover with the stand-in", () => setIs(last === primary ? eligible : primary, tagged));
+    await script.acknowledged();
+    script.switchOn(last.id);
+  },
+};
+
 export const promotionInOtherSite: Scenario = {
   name: "promotion-in-other-site",
   text: "A node that takes over from the only node of a required second site acknowledges nothing until that one returns.",

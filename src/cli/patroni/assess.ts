@@ -18,7 +18,6 @@ export interface Cluster {
   readonly standbys: readonly NamedMember[];
   readonly document: ConfigDocument;
   readonly server: ServerFacts;
-  readonly isStrict: boolean;
 }
 
 const refuse = (cause: string, hint: string) =>
@@ -110,20 +109,8 @@ export function describeCluster(cluster: Cluster): Record<string, string[]> {
       ...(server.slots.some(isOwn) ? ["Patroni's slot for a member is dropped when that member has moved"] : []),
     ],
     Commits: describeCommits(cluster),
-    Failover: [
-      `None until the standbys have moved. ${missing[members.length] ?? ""}`.trim(),
-      ...strictWarning(cluster),
-    ],
+    Failover: [`None until the standbys have moved. ${missing[members.length] ?? ""}`.trim()],
   };
-}
-
-/** Patroni lets any standby confirm commits while it has no synchronous one, whatever its tags. */
-function strictWarning(cluster: Cluster): string[] {
-  const [only, second] = eligibleOf(cluster);
-  if (!cluster.isStrict || only === undefined || second !== undefined) return [];
-  return [
-    `Strict mode needs both ${cluster.primary.name} and ${only.name}, so writes stop if either is lost. Add a standby without tags.`,
-  ];
 }
 
 function describeCommits(cluster: Cluster): string[] {

@@ -63,7 +63,7 @@ export async function surveyPatroni({ pid, file }: PatroniProcess): Promise<Surv
   const own = { ...self, nodeId: nodeIds[0] ?? "" };
   const others = listed.map((member, at) => ({ ...member, nodeId: nodeIds[at + 1] ?? "" }));
   const place = placeOf(conversion.options.get(own.nodeId) ?? [], readlinkSync(`/proc/${pid}/cwd`));
-  const { quorum, ...document } = conversion.document;
+  const { quorum: _, ...document } = conversion.document;
   const known = ({ name, nodeId, api_url, role }: assess.NamedMember) => ({
     name,
     nodeId,
@@ -95,7 +95,7 @@ export async function surveyPatroni({ pid, file }: PatroniProcess): Promise<Surv
     throw new CliError("not-running", "Patroni's server is not running", 'Start it with "patronictl restart".');
   for (const { api_url } of others) await ask(api, "/patroni", api_url);
   const { dsn, facts } = await readServerFacts(local, place.pgdata, place.address ?? "");
-  const cluster = { primary: own, standbys: others, document, server: facts, isStrict: quorum?.strict === true };
+  const cluster = { primary: own, standbys: others, document, server: facts };
   assess.requireMovable(cluster);
   const slots = assess.neededSlots(cluster);
   const raised = { postgresql: { parameters: { max_replication_slots: String(slots) } } };

@@ -4,7 +4,9 @@
  */
 
 import { canSync } from "../durability/rules.js";
+import { mayStandIn } from "../failover/quorum/sync-set.js";
 import type { ControlState } from "../state/control-state.js";
+import type { Member } from "../state/member.js";
 import { inOtherSites } from "../state/policy.js";
 import { majorityOf, memberById, whyNotElectable } from "../state/queries.js";
 import { describeUnpromotable } from "../values/findings.js";
@@ -199,8 +201,8 @@ function whyUnconfirmed(
   const policy = policies?.quorum;
   const inSet = (other: MemberView) => other !== primary && syncSet?.members.includes(other.id) === true;
   // A rule takes in any standby that it needs.
-  const mayConfirm = (other: MemberView) =>
-    inSet(other) || (other !== primary && policy !== undefined && canSync(memberById(state, other.id)));
+  const isTaken = (other: Member | undefined) => mayStandIn(policy, other) || (policy !== undefined && canSync(other));
+  const mayConfirm = (other: MemberView) => inSet(other) || (other !== primary && isTaken(memberById(state, other.id)));
   const standbys = group.filter((other) => mayConfirm(other) && canFollow(other, id));
   if (policy?.second_site === "required" && !standbys.some((other) => inOtherSites(other, primary))) {
     return `quorum.second_site requires a standby of ${name} in another site`;

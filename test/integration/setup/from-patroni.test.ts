@@ -236,6 +236,7 @@ withMachines("setup --from-patroni", () => {
       await b.run(join);
       await c.run(join);
       await checkMovedCluster([a, b, c], 1);
+      await a.waitForCommand("pg_replica doctor --strict");
     });
   });
 });

@@ -39,7 +39,7 @@ import { streamsWithoutConnections } from "../../view/progress.js";
 import type { LeaderAction, LeaderInput } from "../decisions.js";
 import { longestLeaseMs } from "../lease.js";
 import { heardWithin, isActive, isStillReplaying, onlyVotes } from "../presence.js";
-import { keepsPolicy, quorumPolicy, setDespiteTags, strongestSet } from "./sync-set.js";
+import { keepsPolicy, mayStandIn, quorumPolicy, setDespiteTags, strongestSet } from "./sync-set.js";
 
 /** A standby within one WAL segment of the primary's write position has caught up. */
 const walSlackBytes = 16 * 1024 * 1024;
@@ -143,6 +143,11 @@ function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId): 
   // True if the set would lower k because one standby has failed, while another has stopped streaming but is not late yet.
   const hasFailedTwice = set !== null && set.acks < state.durability.acks && !isProvable(input, holder, set);
   if (set !== null && !hasFailedTwice && (set.acks > 0 || hasWorkingMajority(input))) return set;
+  const standIns = state.members
+    .filter((member) => member !== primary && mayStandIn(policy, member) && !state.leaving.includes(member.id))
+    .map(({ id }) => id)
+    .filter((id) => !isLate(input, id) && (present.members.includes(id) || mayEnter(id)));
+  if (set === null && standIns.length > 0) return { members: [holder, ...standIns].sort((a, b) => a - b), acks: 1 };
   if (keepsPolicy(state, primary, present)) return null;
   const awaited = strongestSet(policy, primary, able, raft.voters) ?? setDespiteTags(state, policy, primary);
   if (awaited !== null) return awaited;

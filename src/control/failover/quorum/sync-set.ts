@@ -52,6 +52,13 @@ export function setDespiteTags(state: ControlState, policy: QuorumPolicy, primar
   return standbys.length === 0 ? null : { members: ids([primary, ...standbys]), acks: 1 };
 }
 
+/** True for a tagged standby that confirms commits under `strict` while no eligible one can, as in Patroni. */
+export function mayStandIn(policy: QuorumPolicy | undefined, member: Member | undefined): boolean {
+  if (policy?.strict !== true || policy.second_site === "required" || member?.kind !== "data") return false;
+  const { delayed, replicatefrom } = member.tags;
+  return !delayed && replicatefrom === undefined && member.maintenance === undefined && !canSync(member);
+}
+
 /** True if no commit under `set` can break the policy. A removed member confirms nothing, so it does no harm. */
 export function keepsPolicy(state: ControlState, primary: Member, { members, acks }: SyncSet): boolean {
   const policy = quorumPolicy(state);

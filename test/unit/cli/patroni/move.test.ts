@@ -32,7 +32,6 @@ function cluster(standbys: NamedMember[], server: Partial<ServerFacts>, tags: Re
   return {
     primary: member("a", "leader"),
     standbys,
-    isStrict: true,
     document: { name: "shop", nodes: Object.fromEntries(nodes) },
     server: { slots: [], maxSlots: 10, list: "", rising: [], hasFewSenders: false, brokenLine: null, ...server },
   };
@@ -109,7 +108,7 @@ test("a standby that is tagged nosync stands in only if no other can", () => {
 
 test("the plan for two nodes asks for a witness, and announces the second pause", () => {
   const { Failover, Commits } = describeCluster(cluster([b], { list: "b" }));
-  assert.match(String(Failover), /Add a witness.*Strict mode needs both a and b/);
+  assert.match(String(Failover), /Add a witness/);
   assert.match(String(Commits), /pause again/);
 });
 
