@@ -58,8 +58,8 @@ export function setChange(input: LeaderInput): LeaderAction | null {
   if (!renews(input)) return null;
   if (input.gossip.get(holder)?.gossip.unresponsive === true) return null;
   const policy = quorumPolicy(state);
-  // A lone node begins with a set of its own, whatever the policy. Elections then rely on no standby before its proof.
-  const isFounding = !hasSet(durability) && state.members.length === 1;
+  // A new cluster's node begins with a set of its own, whatever the policy. Elections then rely on no standby before its proof.
+  const isFounding = !hasSet(durability) && state.members.length === 1 && state.superseded.length === 0;
   const wanted = policy === undefined || isFounding ? wantedSet(input, holder) : wantedUnder(policy, input, holder);
   if (wanted === null) return null;
   // Do not let a primary that may be unreachable commit alone, because no standby could then replace it
