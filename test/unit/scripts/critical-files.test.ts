@@ -16,7 +16,7 @@ test("the list keeps the page's order, and a star stands for the files that no r
   assert.deepEqual(
     lint.parseCriticalFiles(`${page}| | \`extension\` | \`hooks.c\` |\n## Other\n| | \`src\` | \`x\` |\n`, "."),
     {
-      one: ["src/control/durability/mode.ts"],
+      one: ["src/control/durability/inherited-list.ts", "src/control/durability/mode.ts"],
       two: ["src/control/durability/rules.ts", "extension/hooks.c"],
     },
   );

@@ -155,7 +155,7 @@ test("a changed variable that does not take effect is reported by name", () => {
 
 test("the Compose file gives each node its own volume, in a form that cannot be read as a Windows path", () => {
   const { services, volumes } = parse(readFileSync("packaging/container/compose.yaml", "utf8"));
-  assert.deepEqual(Object.keys(volumes), ["a", "b", "c", "backups"]);
+  assert.deepEqual(Object.keys(volumes), ["a", "b", "c", "backups", "app-ca"]);
   for (const source of ["a", "b", "c"]) {
     assert.deepEqual(services[source].volumes[0], { type: "volume", source, target: "/var/lib/postgresql/data" });
   }
