@@ -73,6 +73,12 @@ export async function requestPause(access: ApiAccess): Promise<void> {
   await send(access, "PATCH", new URL("/config", access.url), v.unknown(), '{"pause": true}');
 }
 
+/** Patroni checks credentials only for a change. This one removes a key that does not exist. @throws CliError */
+export async function requireWriteAccess(access: ApiAccess): Promise<void> {
+  if ((await ask(access, "/patroni")).pause !== true)
+    await send(access, "PATCH", new URL("/config", access.url), v.unknown(), '{"pg_replica": null}');
+}
+
 async function send<Schema extends v.GenericSchema>(
   access: ApiAccess,
   method: string,
@@ -80,8 +86,9 @@ async function send<Schema extends v.GenericSchema>(
   schema: Schema,
   body?: string,
 ): Promise<v.InferOutput<Schema>> {
+  const signal = AbortSignal.timeout(timeoutMs);
   try {
-    const options = { method, auth: access.auth, agent: false, signal: AbortSignal.timeout(timeoutMs) };
+    const options = { method, auth: access.auth, agent: false, signal };
     const request =
       url.protocol === "https:" ? httpsRequest(url, { ...options, ...tlsOptions(access) }) : httpRequest(url, options);
     const [response] = (await once(request.end(body), "response")) as [IncomingMessage];
@@ -89,8 +96,10 @@ async function send<Schema extends v.GenericSchema>(
     if (response.statusCode !== 200) throw new Error(`it answered with status ${response.statusCode}`);
     return v.parse(schema, JSON.parse(text));
   } catch (error) {
-    const message = `request "${method} ${url.href}" to Patroni failed: ${describeError(error)}`;
-    const hint = "Check that it is running, and that the ctl section of its file has the credentials for its REST API.";
+    const cause = signal.aborted ? `it did not answer within ${timeoutMs / 1000} s` : describeError(error);
+    const message = `request "${method} ${url.href}" to Patroni failed: ${cause}`;
+    const hint =
+      "Check that Patroni and its DCS are running, that the ctl section of its file has the credentials for the REST API, and that restapi.allowlist admits this machine.";
     throw new CliError("no-patroni", message, hint, exitCodes.failed);
   }
 }

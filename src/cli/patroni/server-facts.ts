@@ -45,6 +45,7 @@ export async function readServerFacts(
   const given = config
     .at("postgresql.authentication.superuser")
     .children()
+    .filter(({ exists }) => exists)
     .map(({ key, value }) => [key === "username" ? "user" : key, String(value)] as const);
   const login = formatConninfo(new Map([["dbname", "postgres"], ["port", port], ...given]));
   const problems: string[] = [];

@@ -8,14 +8,14 @@ import { nodeConfig } from "../../control/state/config.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { CliError } from "../errors.js";
-import { type ApiAccess, apiAccessOf, ask, type Member } from "./api.js";
+import { type ApiAccess, apiAccessOf, ask, type Member, requireWriteAccess } from "./api.js";
 import * as assess from "./assess.js";
 import { type Conversion, convertPatroni } from "./convert.js";
 import { inheritedVariables, readLocalConfig } from "./local-config.js";
 import { environmentOf, type PatroniProcess, storeWatchers } from "./process.js";
 import { readServerFacts } from "./server-facts.js";
 import { type Entry, parseSource } from "./source.js";
-import type { Takeover } from "./takeover.js";
+import { type Takeover, twoPrimariesHint } from "./takeover.js";
 
 /** The node as Patroni runs it. */
 export interface PatroniPlace {
@@ -94,6 +94,7 @@ export async function surveyPatroni({ pid, file }: PatroniProcess): Promise<Surv
   if (!isServerRunning(place.pgdata))
     throw new CliError("not-running", "Patroni's server is not running", 'Start it with "patronictl restart".');
   for (const { api_url } of others) await ask(api, "/patroni", api_url);
+  await requireWriteAccess(api);
   const { dsn, facts } = await readServerFacts(local, place.pgdata, place.address ?? "");
   const cluster = { primary: own, standbys: others, document, server: facts };
   assess.requireMovable(cluster);
@@ -160,12 +161,18 @@ function describeNode(conversion: Conversion, local: Entry): Record<string, stri
 }
 
 /**
- * Patroni goes on answering /sync for its synchronous standbys, but commits stop waiting for them once members can take over.
- * They must therefore move first.
+ * The primary moves first, and then the synchronous standbys: Patroni goes on answering /sync for them, but commits stop
+ * waiting for them once members can take over.
  * @throws CliError
  */
 export async function requireTurn(api: ApiAccess, name: string): Promise<void> {
-  const synchronous = (await ask(api, "/cluster")).members.filter(assess.isSynchronous);
+  const { members } = await ask(api, "/cluster");
+  const leader = members.find(({ role }) => role === "leader");
+  if (leader !== undefined && (await runsPatroni(api, leader))) {
+    const hint = `Move it first, and use the token that it prints. ${twoPrimariesHint}`;
+    throw new CliError("not-movable", `Patroni still runs the primary "${leader.name}"`, hint);
+  }
+  const synchronous = members.filter(assess.isSynchronous);
   if (synchronous.some((member) => member.name === name)) return;
   for (const member of synchronous) {
     if (!(await runsPatroni(api, member))) continue;

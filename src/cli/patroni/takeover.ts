@@ -42,6 +42,9 @@ export const takeoverSchema = v.object({
 });
 export type Takeover = v.InferOutput<typeof takeoverSchema>;
 
+export const twoPrimariesHint =
+  "If the primary has moved, Patroni has since promoted a second one. Keep clients from one of them, and compare their data.";
+
 /** The slot that Patroni keeps for a member. */
 export function memberSlot(name: string): string {
   const escaped = (character: string) => `u${String(character.codePointAt(0)).padStart(4, "0")}`;

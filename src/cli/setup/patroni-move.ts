@@ -22,7 +22,7 @@ import { waitUntil } from "../client/wait-until.js";
 import { CliError } from "../errors.js";
 import { printable } from "../output/formats.js";
 import { shellCommand } from "../output/shell.js";
-import type { Takeover } from "../patroni/takeover.js";
+import { type Takeover, twoPrimariesHint } from "../patroni/takeover.js";
 import type { Run } from "./existing-node.js";
 import type { SetupFlags } from "./flags.js";
 import { type Plan, savePlan } from "./layout.js";
@@ -72,8 +72,10 @@ function trustedBindir(directory: string): string | undefined {
 }
 
 function requireRightCommand({ self, others }: Takeover, { dryRun }: SetupFlags, isJoining: boolean): void {
-  if (self.isPrimary && isJoining)
-    throw new CliError("bad-usage", `member "${self.name}" is Patroni's primary, which moves first`, "Omit --join.");
+  if (self.isPrimary && isJoining) {
+    const hint = `If no member has moved yet, omit --join. ${twoPrimariesHint}`;
+    throw new CliError("bad-usage", `member "${self.name}" is Patroni's primary, which moves first`, hint);
+  }
   if (self.isPrimary || isJoining || dryRun) return;
   const primary = others.find(({ isPrimary }) => isPrimary);
   const hint = primary
@@ -82,9 +84,13 @@ function requireRightCommand({ self, others }: Takeover, { dryRun }: SetupFlags,
   throw new CliError("bad-usage", `member "${self.name}" is not Patroni's primary`, hint);
 }
 
-/** Leaves out what the cluster configuration would override: the node's certificates, and the operator's --set. */
-function withoutParameters(document: ConfigDocument, given: readonly string[]): ConfigDocument {
-  const isOwn = (name: string) => isManagedSetting(name) || [...revocationSettings, ...given].includes(name);
+/**
+ * Leaves out what the cluster configuration would override: the node's certificates, the operator's --set, and
+ * stats_temp_directory, which adoption changes if only Patroni's unit creates it.
+ */
+export function withoutParameters(document: ConfigDocument, given: readonly string[]): ConfigDocument {
+  const isOwn = (name: string) =>
+    isManagedSetting(name) || [...revocationSettings, "stats_temp_directory", ...given].includes(name);
   const removal = ({ parameters = {} }: ConfigDocument["postgresql"] & object) => ({
     parameters: Object.fromEntries(Object.keys(parameters).flatMap((name) => (isOwn(name) ? [[name, null]] : []))),
   });
@@ -92,9 +98,10 @@ function withoutParameters(document: ConfigDocument, given: readonly string[]): 
   return patchDocument(document, { postgresql: removal(document.postgresql ?? {}), nodes: Object.fromEntries(nodes) });
 }
 
-export function describeMove(takeover: Takeover): string {
+/** @param isUnit false if the node will run as a background process, which does not get Patroni's environment */
+export function describeMove(takeover: Takeover, isUnit: boolean): string {
   const { self, api, report } = takeover;
-  const kept = Object.keys(keptVariables(takeover));
+  const kept = isUnit ? Object.keys(keptVariables(takeover)) : [];
   const lost = Object.keys(takeover.variables).filter((name) => !kept.includes(name) && name !== "PATH");
   const listOf = (names: string[]) => (names.length === 0 ? [] : [`the environment variables ${names.join(", ")}`]);
   const rows = {
@@ -136,6 +143,8 @@ export async function takeOver(run: Run, takeover: Takeover): Promise<Plan> {
     return changedAt(plan);
   };
   const adoptedAt = isPrimary ? await adopt() : null;
+  // The adoption's checkpoint can take minutes. A Patroni that was resumed meanwhile would fail over as it stops.
+  if (isPrimary) await perform("confirmPause");
   terminal.note("stopping Patroni");
   await stopPatroni(takeover);
   // A paused Patroni still rewrites postgresql.conf, for example to choose another synchronous standby.

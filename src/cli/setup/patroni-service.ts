@@ -1,5 +1,5 @@
 /** Stops this machine's Patroni, and keeps it from starting again. */
-import { existsSync, renameSync } from "node:fs";
+import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
 import { signalUnlessGone } from "../../postgres/os/processes.js";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
@@ -17,6 +17,8 @@ type Service = Pick<Takeover, "file" | "unit">;
 
 const stopTimeoutMs = 60_000;
 const asideSuffix = ".moved";
+/** The properties that list the units which systemd stops together with a unit. */
+const dependencies = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf"];
 
 /** @param file the configuration that the operator has named @throws CliError */
 export function findPatroni(file: string | undefined): PatroniProcess & Service {
@@ -30,7 +32,8 @@ export function findPatroni(file: string | undefined): PatroniProcess & Service 
     const hint = 'See "Moving by hand" in docs/setup/migration.md.';
     throw new CliError("not-movable", `Patroni does not run as user "${serverUser}"`, hint);
   }
-  const unit = unitOf(found);
+  const query = ["show", `--property=Id,MainPID,${dependencies}`, "*.service"];
+  const unit = unitOf(found, (hasSystemd() && queryProgram("systemctl", ...query)) || "");
   if (unit !== undefined) return { ...found, unit };
   // The server's user chooses the arguments of its processes, so root renames only a file that the operator has named.
   if (file !== undefined) return found;
@@ -41,12 +44,16 @@ export function findPatroni(file: string | undefined): PatroniProcess & Service 
   );
 }
 
-/** A unit may start Patroni through a shell. */
-function unitOf({ pid, parentPid }: PatroniProcess): string | undefined {
-  const listing = hasSystemd() ? queryProgram("systemctl", "show", "--property=Id,MainPID", "*.service") : null;
-  for (const properties of listing?.split("\n\n") ?? []) {
-    const [unit, mainPid] = [/^Id=(.+)$/m, /^MainPID=(\d+)$/m].map((pattern) => pattern.exec(properties)?.[1]);
-    if (Number(mainPid) === pid || (Number(mainPid) === parentPid && unit?.includes("patroni"))) return unit;
+/** A unit may start Patroni through a shell. @param listing the output of `systemctl show` @throws CliError */
+export function unitOf({ pid, parentPid }: PatroniProcess, listing: string): string | undefined {
+  for (const properties of listing.split("\n\n")) {
+    const property = (name: string) => new RegExp(`^${name}=(.*)$`, "m").exec(properties)?.[1] ?? "";
+    const [unit, mainPid] = [property("Id"), Number(property("MainPID"))];
+    if (mainPid !== pid && !(mainPid === parentPid && unit.includes("patroni"))) continue;
+    const dependent = dependencies.flatMap((name) => property(name).split(" ")).find((id) => id.endsWith(".service"));
+    if (dependent === undefined) return unit;
+    const hint = `Run "systemctl edit --full ${dependent}", and remove ${unit} from Requires, Requisite, BindsTo and PartOf.`;
+    throw new CliError("not-movable", `${dependent} would stop together with ${unit}`, hint);
   }
   return undefined;
 }
@@ -70,11 +77,7 @@ export function barPatroni(takeover: Takeover): void {
     return;
   }
   // A disabled unit can still be started by another unit, by a package's upgrade, or by hand.
-  const text = unitText({
-    Unit: { ConditionPathExists: `!${recordFile}` },
-    // The server must survive the end of the unit, so that it can be shut down cleanly.
-    Service: { KillMode: "process" },
-  });
+  const text = unitText({ Unit: { ConditionPathExists: `!${recordFile}` } });
   const notice = "# Written by pg_replica setup. Patroni cannot start while this machine is a node of pg_replica.\n";
   writeDropIn(`${unit}.d/pg_replica.conf`, notice + text);
   replaceFileDurably(inheritedEnvironmentFile, formatEnvironment(keptVariables(takeover)));
@@ -89,9 +92,28 @@ export function barPatroni(takeover: Takeover): void {
 export async function stopPatroni({ file, unit }: Service): Promise<void> {
   const { uid } = serverAccount();
   const running = () => runningPatronis().filter((patroni) => patroni.file === file && patroni.uid === uid);
-  if (unit !== undefined) runSystemCommand("systemctl", "stop", unit);
+  if (unit !== undefined) stopUnitAlone(unit);
   for (const { pid } of running()) signalUnlessGone(pid, "SIGTERM");
   if ((await waitUntil(stopTimeoutMs, 50, () => running().length === 0)).kind === "met") return;
   const hint = "Stop it, and run this command again.";
   throw new CliError("timeout", `Patroni did not stop within ${stopTimeoutMs / 1000} s`, hint, exitCodes.failed);
+}
+
+/**
+ * The server must survive the end of the unit, so that it can be shut down cleanly; a crash would empty its unlogged tables.
+ * A unit may kill it on purpose, as a fence. The override is therefore temporary, in case the operator goes back to Patroni.
+ */
+function stopUnitAlone(unit: string): void {
+  // The last drop-in by name wins.
+  const path = `/run/systemd/system/${unit}.d/zz-pg_replica.conf`;
+  const Service = { KillMode: "process", ExecStop: "", ExecStopPost: "", RuntimeDirectoryPreserve: "yes" };
+  mkdirSync(dirname(path), { recursive: true });
+  replaceFileDurably(path, unitText({ Service }), 0o644);
+  try {
+    runSystemCommand("systemctl", "daemon-reload");
+    runSystemCommand("systemctl", "stop", unit);
+  } finally {
+    // systemd forgets it when a unit is next enabled.
+    rmSync(path);
+  }
 }

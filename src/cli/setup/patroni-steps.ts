@@ -83,11 +83,11 @@ async function check(plan: Plan, { document, self, others }: Takeover, terminal:
   await planAdoption({ ...flags, set: plan.set }, bindir, self.isPrimary, { ...terminal, note: () => undefined });
 }
 
-/** While this machine's move was interrupted, an operator may have resumed Patroni, which then promotes another member. */
+/** An operator may have resumed Patroni, which then promotes another member. */
 async function confirmPause({ api, others }: Takeover): Promise<void> {
   const why = await whyNotPaused(api, others).catch(describeError);
   if (why === null) return;
-  const hint = `Every other member's Patroni must be running, paused and a standby. ${giveUpHint}`;
+  const hint = `Every other member's Patroni must be running, paused ("patronictl pause") and a standby. ${giveUpHint}`;
   throw new CliError("not-paused", `cannot start this server as the primary: ${why}`, hint);
 }
 

@@ -102,7 +102,7 @@ async function setUp(given: SetupFlags, terminal: Terminal): Promise<SetupResult
 
   if (plan.isCreated) return { ...(await repeatSetup(run)), ignored: await findIgnoredOptions(run) };
   terminal.print(await describePlan(plan, needsCredentials ? credentialSource(run) : "kept", run.service));
-  if (plan.patroni) terminal.print(describeMove(plan.patroni));
+  if (plan.patroni) terminal.print(describeMove(plan.patroni, run.service.isUnit));
   if (plan.patroni?.isPaused === false) await runMoveStep(run, plan.patroni, "check");
   if (restore !== null) await runAsServerUser({ kind: "previewRestore", plan, restore });
   // A setting that the server rejects must not cost a token.

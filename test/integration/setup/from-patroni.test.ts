@@ -29,23 +29,28 @@ const refused = { status: 2 };
 const slots =
   "SELECT string_agg(slot_name, ',' ORDER BY slot_name) FROM pg_replication_slots WHERE slot_name !~ '^pg_replica'";
 
-/** Stands in for systemd, with Patroni's unit as the only one. It obeys the condition in the unit's drop-ins. */
+/**
+ * Stands in for systemd, with Patroni's unit as the only one. It obeys the condition in the unit's drop-ins.
+ * The unit has an ExecStopPost that would crash the server, so the stop fails unless a drop-in has removed that.
+ */
 const systemctl = `#!/bin/bash -e
 case "$*" in
   show*) printf 'MainPID=1\\nId=other.service\\n\\nMainPID=%s\\nId=patroni.service\\n' $(cat /run/patroni.pid) ;;
-  daemon-reload) cat /etc/systemd/system/patroni.service.d/* > /run/patroni.loaded ;;
+  daemon-reload) cat /{etc,run}/systemd/system/patroni.service.d/* > /run/patroni.loaded || true ;;
   'disable patroni.service') touch /run/patroni.disabled ;;
-  'stop patroni.service') kill $(cat /run/patroni.pid) 2> /dev/null || true ;;
+  'stop patroni.service') grep -qx ExecStopPost= /run/patroni.loaded; kill $(cat /run/patroni.pid) 2> /dev/null || true ;;
   'start patroni.service') test ! -e "$(sed -n 's/^ConditionPathExists=!//p' /run/patroni.loaded)" ;;
   *) exit 1 ;;
 esac`;
 
-/** Kills the command as soon as it reports that it has begun this step. */
-function killedAt(command: string, step: string): string {
+/** Runs `action` as soon as the command, whose ID is $!, reports that it has begun this step. */
+function atStep(command: string, step: string, action: string): string {
   return `exec 3< <(exec ${command} 2>&1)
     until [[ $line == '${step}'* ]]; do read -r line <&3; echo "$line"; done
-    kill -KILL $!; wait $! || true`;
+    ${action}`;
 }
+
+const killedAt = (command: string, step: string) => atStep(command, step, "kill -KILL $!; wait $! || true");
 
 withMachines("setup --from-patroni", () => {
   describe("a strictly synchronous cluster of Patroni 4", { skip: !hasDebianTools }, () => {
@@ -145,11 +150,7 @@ withMachines("setup --from-patroni", () => {
       for (const machine of [c, d]) await machine.run(join);
       await checkMovedCluster([a, b, c, d], 2);
       t.diagnostic(`waits of over a second, in ms: ${application.longWaitsMs}`);
-      // The machine's own PostgreSQL may be an outdated minor release.
-      const others = "grep -A2 -P '^(WARNING|ERROR) (?!cluster \\(release\\))' <<< $findings";
-      await a.waitForCommand(
-        `findings=$(pg_replica doctor --strict) || { grep -q '(release)' <<< $findings; ! ${others}; }`,
-      );
+      await a.waitForCommand("pg_replica doctor --strict");
       assert.equal(application.interruptions, 1);
       for (const machine of [a, b, c]) await machine.run(startPatroni, { status: 1 });
     });
@@ -181,7 +182,7 @@ withMachines("setup --from-patroni", () => {
       const move = "pg_replica setup --from-patroni --yes";
       // The first attempt is given up after it has changed the server's files.
       await a.run(killedAt(move, "stopping Patroni"));
-      await a.run("systemctl stop patroni.service");
+      await a.run("kill $(cat /run/patroni.pid) || true");
       await a.waitForCommand("! pgrep -f '^[^ ]*python3 .*/patroni '");
       const undo = page.block("rm -r").split("\n").slice(0, 2).join("\n");
       await a.run(`cd $(dirname ${await a.sql("SHOW config_file")}); PGDATA=${pgdata}; ${undo}
@@ -197,6 +198,9 @@ withMachines("setup --from-patroni", () => {
         await a.run(killedAt(move, step));
         await application.waitForCommits();
       }
+      const resume = `kill -STOP $!; ${patronictl} resume --wait; kill -CONT $!; cat <&3`;
+      assert.match(await a.run(atStep(move, "adopting data directory", resume)), /member "b" is not paused/);
+      await a.run(`${patronictl} pause --wait`);
       await a.run(killedAt(move, "stopping Patroni"));
       await a.run(
         "grep -q WALG_FILE_PREFIX /etc/pg_replica/patroni.env; test -e /run/patroni.disabled; ! systemctl start patroni.service",
@@ -213,6 +217,7 @@ withMachines("setup --from-patroni", () => {
       for (const step of ["stopping the server", "waiting for node", "completing the move"])
         await a.run(killedAt(move, step));
       const join = `${withFile(move)} --join ${tokenIn(await a.run(move))}`;
+      await a.run("! grep -r ExecStopPost /{etc,run}/systemd/system/patroni.service.d");
       for (const step of [
         "pausing Patroni",
         "disabling Patroni",

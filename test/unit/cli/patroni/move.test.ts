@@ -1,11 +1,14 @@
 // The decisions of `setup --from-patroni`.
 // @tier release
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { test } from "node:test";
-import { apiAccessOf } from "../../../../src/cli/patroni/api.js";
+import { type TestContext, test } from "node:test";
+import { apiAccessOf, requireWriteAccess } from "../../../../src/cli/patroni/api.js";
 import {
   type Cluster,
   describeCluster,
@@ -19,7 +22,10 @@ import { ownPatch, quorumPatch } from "../../../../src/cli/patroni/patches.js";
 import { patroniArguments } from "../../../../src/cli/patroni/process.js";
 import type { ServerFacts } from "../../../../src/cli/patroni/server-facts.js";
 import { Entry } from "../../../../src/cli/patroni/source.js";
+import { requireTurn } from "../../../../src/cli/patroni/survey.js";
 import { memberSlot, type Takeover } from "../../../../src/cli/patroni/takeover.js";
+import { withoutParameters } from "../../../../src/cli/setup/patroni-move.js";
+import { unitOf } from "../../../../src/cli/setup/patroni-service.js";
 import { patchDocument } from "../../../../src/control/config/input.js";
 import { type ConfigDocument, nodeConfig } from "../../../../src/control/state/config.js";
 
@@ -156,4 +162,48 @@ test("the last standby replaces the strict rules of the move with Patroni's", ()
   assert.equal(rules({ synchronous_mode: "quorum" }), undefined);
   assert.deepEqual(rules({ synchronous_mode: "on", synchronous_mode_strict: "on" }), { acks: 2, strict: true });
   assert.deepEqual(rules({}), { strict: true }, "these come from the operator's own synchronous_standby_names");
+});
+
+test("Patroni's unit is found, and refused if another service would stop with it", () => {
+  const patroni = { pid: 20, parentPid: 10, uid: 0, file: "" };
+  const listing = (own: string) => `MainPID=10\nId=cron.service\nBoundBy=x.service\n\n${own}\n`;
+  assert.equal(unitOf(patroni, listing("MainPID=20\nId=db.service\nRequiredBy=multi-user.target")), "db.service");
+  assert.equal(unitOf(patroni, listing("MainPID=10\nId=patroni@15-main.service\nBoundBy=")), "patroni@15-main.service");
+  assert.equal(unitOf(patroni, listing("MainPID=0\nId=patroni.service")), undefined);
+  for (const name of ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf"]) {
+    const own = `MainPID=20\nId=patroni.service\n${name}=db.target pgbouncer.service`;
+    assert.throws(() => unitOf(patroni, listing(own)), /pgbouncer.service would stop together with patroni.service/);
+  }
+});
+
+test("the cluster configuration does not bring back a directory that only Patroni's unit creates", () => {
+  const parameters = { stats_temp_directory: "/run/postgresql/14-main.pg_stat_tmp", work_mem: "7MB" };
+  const document = withoutParameters({ postgresql: { parameters }, nodes: { a: { parameters } } }, []);
+  assert.deepEqual(nodeConfig(document, "a").parameters, { work_mem: "7MB" });
+});
+
+/** Answers a request that is not among `answers` with status 401. */
+async function serveApi(t: TestContext, answers: Record<string, object>) {
+  const server = createServer(({ method, url }, response) => {
+    const answer = answers[`${method} ${url}`];
+    response.writeHead(answer ? 200 : 401).end(JSON.stringify(answer));
+  });
+  t.after(() => server.close());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, isInsecure: false };
+}
+
+test("the plan is refused if Patroni would refuse the pause", async (t) => {
+  await assert.rejects(requireWriteAccess(await serveApi(t, { "GET /patroni": {} })), /PATCH .* status 401/);
+  await requireWriteAccess(await serveApi(t, { "GET /patroni": {}, "PATCH /config": {} }));
+  await requireWriteAccess(await serveApi(t, { "GET /patroni": { pause: true } }));
+});
+
+test("a standby does not move while Patroni runs a primary, but need not wait for a moved one's key to expire", async (t) => {
+  const turnWith = async (answer: object) => {
+    const leader = member("a", "leader", { api_url: (await serveApi(t, { "GET /patroni": answer })).url });
+    return requireTurn(await serveApi(t, { "GET /cluster": { members: [leader, b] } }), "b");
+  };
+  await assert.rejects(turnWith({ role: "primary" }), /Patroni still runs the primary "a"/);
+  await turnWith({ role: "primary", raft: {} });
 });
