@@ -7,7 +7,7 @@ import { pgConfig } from "../../harness/installation.js";
 export function lateWriter(folder: string): string {
   const library = join(folder, "late-writer.so");
   const source = fileURLToPath(new URL("../../../../test/integration/extension/late-writer.c", import.meta.url));
-  const headers = `-I${pgConfig("--includedir-server")}`;
-  execFileSync("cc", ["-shared", "-fPIC", "-O1", "-Wall", "-Werror", headers, "-o", library, source]);
+  const headers = ["--includedir-server", "--includedir"].map((option) => `-I${pgConfig(option)}`);
+  execFileSync("cc", ["-shared", "-fPIC", "-O1", "-Wall", "-Werror", ...headers, "-o", library, source]);
   return library;
 }
