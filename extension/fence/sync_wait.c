@@ -28,6 +28,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
+#include "executor/instrument.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
 #include "port/atomics.h"
@@ -73,6 +74,9 @@ static bool may_be_promised = false;
 
 /* True if the transaction had no ID when its commit began. */
 static bool began_without_id = false;
+
+/* How many WAL records this process had written by then. */
+static int64 records_at_start = 0;
 
 /* True while this process finishes a prepared transaction, which the abort of its own transaction does not undo. */
 static bool is_finishing_prepared = false;
@@ -409,6 +413,9 @@ confirm_visible_commits(void)
 static void
 note_late_write(void)
 {
+	/* NOTIFY takes its ID late too, but writes only the commit record, for which PostgreSQL does not wait either. */
+	if (pgWalUsage.wal_records - records_at_start <= 1)
+		return;
 	if (proc_exit_inprogress || !pg_replica_commit_is_covered())
 		return;
 	may_be_promised = true;
@@ -429,6 +436,7 @@ pg_replica_sync_wait_event(XactEvent event)
 			began_without_id = !TransactionIdIsValid(GetTopTransactionIdIfAny());
 			if (began_without_id)
 			{
+				records_at_start = pgWalUsage.wal_records;
 				if (pg_replica_changes_rows() && !proc_exit_inprogress && !RecoveryInProgress() && needs_quorum_wait())
 				{
 					begin();
