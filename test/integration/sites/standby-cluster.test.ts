@@ -65,7 +65,7 @@ scenario(
     assert.doesNotMatch(leaked.err, /hunter2/);
     const demote = ["demote-cluster", "--upstream", upstreamDsn(west, east)];
     await ask(east, "a", "CREATE UNLOGGED TABLE cache AS SELECT 1");
-    assert.match((await pgReplica(east, "a", ...demote, "--dry-run")).err, /unlogged tables on node "a"/);
+    assert.match((await pgReplica(east, "a", ...demote, "--dry-run")).err, /unlogged tables and sequences on node "a"/);
     assert.equal((await changeRole(east, "a", ...demote, "--dry-run")).role, "primary");
     await ask(east, "a", "INSERT INTO t VALUES ('3')");
     assert.equal((await changeRole(east, "a", ...demote)).role, "standby");
