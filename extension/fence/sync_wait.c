@@ -117,14 +117,16 @@ pg_replica_assign_required_standbys(int value, void *extra)
 }
 
 /*
- * Returns how many standbys the cluster has promised. The agent always writes a number, even 0, so a missing value
- * means that someone else rewrote the files, which does not end the promise.
+ * Returns how many standbys the cluster had promised when this process read its configuration. A missing value means
+ * that the agent has not written one yet, or that someone else rewrote the files, which does not end the promise. A later
+ * promise does not count, because this process has not read the list that came with it.
  */
 static int
 promised_standbys(void)
 {
-	return pg_replica_required_standbys >= 0 ? pg_replica_required_standbys
-		: (int) (uint32) pg_replica_published_promise();
+	if (pg_replica_required_standbys >= 0)
+		return pg_replica_required_standbys;
+	return (int) Min((uint32) promise_at_reading, (uint32) pg_replica_published_promise());
 }
 
 /*

@@ -357,34 +357,38 @@ describe("synchronous_standby_names in quorum mode", () => {
     await agent.query("ALTER SYSTEM RESET pg_replica.required_standbys");
   });
 
-  it("applies to a statement that began before it was set", async () => {
-    await reconfigure(server, { "pg_replica.required_standbys": "0", synchronous_standby_names: "" });
-    const gate = await server.connect();
-    await gate.query("SELECT pg_advisory_lock(1)");
-    const early = await server.connect();
-    const pid = await backendPid(early);
-    await early.query("SET synchronous_commit = off");
-    const attempt = new Attempt(early.query("INSERT INTO t SELECT 'early' FROM pg_advisory_lock(1)"));
-    await waitFor("the statement to wait for the lock", async () => {
-      return (await server.value(`SELECT wait_event FROM pg_stat_activity WHERE pid = ${pid}`)) === "advisory";
+  for (const [what, required] of Object.entries({ "asynchronous mode": "0", "a new cluster": "-1" })) {
+    it(`applies to a statement that began before it was set, in ${what}`, async () => {
+      await reconfigure(server, { "pg_replica.required_standbys": "0", synchronous_standby_names: "" });
+      await server.value("CHECKPOINT");
+      await reconfigure(server, { "pg_replica.required_standbys": required });
+      const gate = await server.connect();
+      await gate.query("SELECT pg_advisory_lock(1)");
+      const early = await server.connect();
+      const pid = await backendPid(early);
+      await early.query("SET synchronous_commit = off");
+      const attempt = new Attempt(early.query("INSERT INTO t SELECT 'early' FROM pg_advisory_xact_lock(1)"));
+      await waitFor("the statement to wait for the lock", async () => {
+        return (await server.value(`SELECT wait_event FROM pg_stat_activity WHERE pid = ${pid}`)) === "advisory";
+      });
+      await reconfigure(server, quorum);
+      // The running statement learns of the promise from the checkpointer, which reloads before its next checkpoint.
+      await server.value("CHECKPOINT");
+      // Waits once the checkpointer has read the list, and is closed before that.
+      await waitFor("commits to wait for the standby", async () => {
+        const probe = new Attempt((await server.connect()).query(insert("probe")));
+        await probe.ended;
+        return probe.outcome === "acknowledged";
+      });
+      await standby.freeze();
+      await gate.query("SELECT pg_advisory_unlock(1)");
+      await waitsForStandby(server, pid);
+      await cancelWhileWaiting(server, pid);
+      assert.equal(attempt.outcome, "waiting");
+      standby.thaw();
+      await attempt.acknowledged();
     });
-    await reconfigure(server, quorum);
-    // The running statement learns of the promise from the checkpointer, which reloads before its next checkpoint.
-    await server.value("CHECKPOINT");
-    // Waits once the checkpointer has read the list, and is closed before that.
-    await waitFor("commits to wait for the standby", async () => {
-      const probe = new Attempt((await server.connect()).query(insert("probe")));
-      await probe.ended;
-      return probe.outcome === "acknowledged";
-    });
-    await standby.freeze();
-    await gate.query("SELECT pg_advisory_unlock(1)");
-    await waitsForStandby(server, pid);
-    await cancelWhileWaiting(server, pid);
-    assert.equal(attempt.outcome, "waiting");
-    standby.thaw();
-    await attempt.acknowledged();
-  });
+  }
 
   it("applies to a commit that was in progress when it was set", async () => {
     await reconfigure(server, { "pg_replica.required_standbys": "0", synchronous_standby_names: "" });
