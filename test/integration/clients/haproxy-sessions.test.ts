@@ -21,6 +21,7 @@ import {
 import { clearPendingChanges, savePendingChanges } from "../../../src/features/proxy/cli/directory/pending-changes.js";
 import { selfSignedKeyPair } from "../../../src/features/proxy/cli/directory/self-signed.js";
 import { defaultProxySettings } from "../../../src/features/proxy/cli/directory/settings.js";
+import { HaproxyConsole } from "../../../src/features/proxy/cli/haproxy/console.js";
 import { Haproxy, type HaproxyGoal } from "../../../src/features/proxy/cli/haproxy/haproxy.js";
 import { LostServers } from "../../../src/features/proxy/cli/nodes/lost-servers.js";
 import { findProgram } from "../../../src/features/proxy/cli/processes/services.js";
@@ -152,6 +153,38 @@ test("clients that are still connecting to the former primary reach the new one"
   const hasEnded = () => established.socket.destroyed;
   await convergeUntil("the session on the former primary to end", () => goal("b", "c"), hasEnded);
   assert.deepEqual(await Promise.all(connecting.map(({ server }) => server)), ["b", "b"]);
+});
+
+test("waiting clients reach a new primary without waiting for their attempts to time out", async (context) => {
+  const { haproxy, goal, directory, primaryPort, listening, restart } = await startProxy(context);
+  const { config, worker } = haproxyPaths(directory);
+  writeFileSync(config, readFileSync(config, "utf8").replace(/(connect|server|delay) \d+ms/g, "$1 1h"));
+  await restart();
+  await haproxy.converge(goal("a", "c"));
+  listening.get("a")?.close();
+  const refused = await open(primaryPort);
+  await haproxy.converge({ ...goal("a", "c"), held: ["primary"] });
+  const held = await open(primaryPort);
+  const countWaiting = async () => (await text(connect(worker).end("show sess\n"))).match(/ fe=waiting /g)?.length;
+  await waitFor("both clients to wait", async () => (await countWaiting()) === 2);
+  await haproxy.converge(goal("b", "c"));
+  assert.deepEqual([await refused.server, await held.server], ["b", "b"]);
+});
+
+test("a client that a former worker still tries to connect does not wait for the former primary's return", async (context) => {
+  const { haproxy, goal, directory, primaryPort, listening, convergeUntil } = await startProxy(context);
+  await haproxy.converge(goal("a", "c"));
+  listening.get("a")?.close();
+  const { socket } = await open(primaryPort);
+  const console = new HaproxyConsole(directory);
+  const { pid } = await console.worker();
+  await console.reload();
+  await waitFor("a new worker", async () => (await console.worker()).pid !== pid);
+  await convergeUntil(
+    "its session to end",
+    () => goal("b", "c"),
+    () => socket.destroyed,
+  );
 });
 
 test("a starting HAProxy has no target, and its clients wait for a primary that it has never known", async (context) => {
@@ -362,11 +395,13 @@ test("a controller that starts during an outage takes the former primary from HA
 test("an HAProxy that still has the servers and backends of 0.9.0 is directed, and reloaded", async (context) => {
   const { haproxy, goal, directory, primaryPort, restart, reloadWith } = await startProxy(context);
   const { config } = haproxyPaths(directory);
-  const added = /^.*(use_backend|NO_PRIMARY unix).*\n|^backend .*\n( .*\n)*/gm;
+  const added = /^.*(use_backend|(NO_PRIMARY|WAITING_2) unix).*\n|^(backend .*|listen relay)\n( .*\n)*/gm;
   writeFileSync(
     config,
     readFileSync(config, "utf8")
       .replace(added, "")
+      .replace("balance first", "balance leastconn")
+      .replace(/relay id \d+/, "wait backup")
       .replace(/description .*/, "description old"),
   );
   await restart();

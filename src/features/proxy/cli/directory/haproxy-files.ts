@@ -42,10 +42,12 @@ export const closedRouting: Routing = {
   verdicts: { primary: [], read: [] },
 };
 
-/** Gets the new sessions of a listener without targets. No node has this name. */
-export const waitingServer = "WAITING";
+/** These get the new sessions of a listener without targets. No node has such a name. */
+export const waitingServers = ["WAITING", "WAITING_2"];
 /** While it is enabled, it gets those sessions instead. */
 export const refusingServer = "NO_PRIMARY";
+/** Carries the attempts of the primary address's waiting sessions. When its sessions end, those try again at once. */
+export const relayServer = "relay/silent";
 /** Has a listener's targets even while its sessions wait, because the query to cancel may still be running there. */
 export const cancelBackend = (listener: Listener) => `${listener}-cancel`;
 /** Ends only a wait that the controller does not end, as during a very slow promotion. */
@@ -61,6 +63,7 @@ export function haproxyPaths(directory: string) {
     worker: join(directory, "worker"),
     master: join(directory, "master"),
     waiting: join(directory, "wait"),
+    relay: join(directory, "relay"),
     refusal: join(directory, "refuse"),
     clients: (listener: Listener) => join(directory, `${listener}-clients.map`),
   };
@@ -124,7 +127,7 @@ const outcomes = [
   ["/0$", "admitted"],
   ["-cancel:", "dropped because its cancel request could not be delivered"],
   [`:${refusingServer}/`, "dropped because no primary is available and the controller does not answer"],
-  [`:${waitingServer}/`, "dropped while it waited for a primary"],
+  [`:${waitingServers[0]}`, "dropped while it waited for a primary"],
   [":", "dropped before a node accepted it"],
 ];
 
@@ -137,7 +140,25 @@ const logFormat =
 function configText(directory: string, settings: ProxySettings, revision: string) {
   const paths = haproxyPaths(directory);
   const tcp = tcpTimeouts(holdLimitMs);
-  const section = (listener: Listener, port: number, balance: readonly string[], ...more: string[]) =>
+  const refusing = `server ${refusingServer} unix@${paths.refusal} id 1000100 disabled ${refusalCheck}`;
+  // A TLS 1.3 handshake would begin by generating a key.
+  const waiting = (path: string, at: number) =>
+    `server ${waitingServers[at]} unix@${path} id ${1000101 + at} ssl verify none force-tlsv12`;
+  const ownServers = {
+    primary: [
+      "# A session gets the server with the lowest ID, except the one that has just failed it. The nodes have the lowest.",
+      "# These are not backups, because HAProxy sleeps after an error unless two servers are active.",
+      refusing,
+      ...waitingServers.map((_, at) => waiting(paths.relay, at)),
+    ],
+    read: [
+      "# Only the first enabled backup is used. No node gets these IDs.",
+      "# Without the check, a session would use up its retries at once if the controller has died.",
+      `${refusing} backup`,
+      `${waiting(paths.waiting, 0)} backup`,
+    ],
+  };
+  const section = (listener: Listener, port: number, balance: readonly string[], more: readonly string[]) =>
     [
       `listen ${listener}`,
       ...bindAddresses(listenAddress(settings)).map(
@@ -157,10 +178,7 @@ function configText(directory: string, settings: ProxySettings, revision: string
       `use_backend ${cancelBackend(listener)} if { req.payload(4,4) -m bin 04d2162e }`,
       "# Clients that have given up would otherwise pile up, and all reach the next primary.",
       "option abortonclose",
-      "# Only the first enabled backup is used. No node gets these IDs.",
-      "# Without the check, a session would use up its retries at once if the controller has died.",
-      `server ${refusingServer} unix@${paths.refusal} id 1000100 backup disabled ${refusalCheck}`,
-      `server ${waitingServer} unix@${paths.waiting} id 1000101 backup ssl verify none`,
+      ...ownServers[listener],
     ].join("\n    ") +
     [
       `\n\nbackend ${cancelBackend(listener)}`,
@@ -182,11 +200,11 @@ global
 
 defaults
     mode tcp
-    balance leastconn
     log stderr format raw daemon
     # Short attempts move a connecting client from a lost primary to its successor.
     timeout connect ${connectAttemptMs}ms
-    retries ${waitLimitMs / connectAttemptMs}
+    # While a node refuses connections, only every second attempt takes time.
+    retries ${(2 * waitLimitMs) / connectAttemptMs}
     option redispatch 1
     # These would end idle sessions and long queries. HAProxy accepts no more than 24 days.
     timeout client 24d
@@ -194,7 +212,7 @@ defaults
     option tcpka
 ${["cli", "srv"].map((side) => `    ${side}tcpka-idle ${tcp.idleSeconds}s\n    ${side}tcpka-intvl ${tcp.intervalSeconds}s\n    ${side}tcpka-cnt ${tcp.count}`).join("\n")}
 
-${section("primary", settings.primaryPort, [])}
+${section("primary", settings.primaryPort, ["balance first"], [])}
 
 ${section(
   "read",
@@ -204,10 +222,21 @@ ${section(
     "balance source",
     "hash-type consistent",
   ],
-  "# Local clients have the same address on every host, and would all choose the same standby.",
-  "# They get an address in 127.0.0.0/8 that follows from the host's name.",
-  `tcp-request session set-src hostname,sha2,bytes(0,3),hex,hex2i,add(${127 << 24}) if { src 127.0.0.0/8 ::1 }`,
+  [
+    "# Local clients have the same address on every host, and would all choose the same standby.",
+    "# They get an address in 127.0.0.0/8 that follows from the host's name.",
+    `tcp-request session set-src hostname,sha2,bytes(0,3),hex,hex2i,add(${127 << 24}) if { src 127.0.0.0/8 ::1 }`,
+  ],
 )}
+
+# The controller can end all sessions of a server with one command, but not those of a frontend.
+listen relay
+    bind unix@${paths.relay} mode 600
+    no log
+    # At maxconn, these sessions must not hold the places that their other ends are waiting for.
+    timeout server ${2 * connectAttemptMs}ms
+    timeout server-fin 1ms
+    server silent unix@${paths.waiting}
 
 # This never answers the TLS handshake, so the attempt times out, and the session tries again until there is a target.
 # Leaving sessions in the listen queue would be simpler, but "set maxconn frontend" then hangs HAProxy 2.6.

@@ -10,7 +10,8 @@ import {
   listeners,
   type Routing,
   refusingServer,
-  waitingServer,
+  relayServer,
+  waitingServers,
 } from "../directory/haproxy-files.js";
 
 const answerTimeoutMs = 2000;
@@ -18,7 +19,7 @@ const answerTimeoutMs = 2000;
 const commandsAtOnce = 50;
 /** How "show sess" marks a session whose connection to the server is established. */
 const establishedBackend = " scb=[8,";
-const ownServers = [refusingServer, waitingServer];
+const ownServers = [refusingServer, ...waitingServers];
 
 export class HaproxyConsole {
   readonly #paths: ReturnType<typeof haproxyPaths>;
@@ -61,6 +62,12 @@ export class HaproxyConsole {
     await this.#run(others.map((name) => `set weight ${backend}/${name} 0`));
   }
 
+  /** Makes the primary address's waiting sessions try again now. Otherwise they do so when their attempts time out. */
+  async wakeWaitingSessions(): Promise<void> {
+    // The configuration of 0.9.0 lacks this server, and HAProxy answers with an error.
+    await ask(this.#paths.worker, `shutdown sessions server ${relayServer}`);
+  }
+
   /** Decides whether the sessions of a listener without targets get an error, including those that are waiting already. */
   async setRefusing(listener: Listener, refuses: boolean): Promise<void> {
     // The configuration of 0.9.0 lacks this server.
@@ -72,11 +79,15 @@ export class HaproxyConsole {
   async isReadyToClose(listener: Listener, kept: readonly string[]): Promise<boolean> {
     if ([...(await this.#servers(listener)).keys()].every((name) => kept.includes(name))) return false;
     const sessions = await ask(this.#paths.worker, "show sess");
-    return sessionsElsewhere(sessions, listener, kept).every(({ isEstablished }) => isEstablished);
+    return sessionsElsewhere(sessions, listener, [...kept, ...ownServers]).every(({ isEstablished }) => isEstablished);
   }
 
-  /** Ends the listener's sessions on all servers but `kept`. Returns true if a former worker still had some. */
-  async closeSessions(listener: Listener, kept: readonly string[]): Promise<boolean> {
+  /**
+   * Ends the listener's sessions on all servers but `kept`. Returns true if a former worker still had some.
+   * @param endsWaiting whether a former worker's waiting sessions end too. They keep trying that worker's last target, which
+   * may return as a standby.
+   */
+  async closeSessions(listener: Listener, kept: readonly string[], endsWaiting: boolean): Promise<boolean> {
     const others = [...(await this.#servers(listener)).keys()].filter((name) => !kept.includes(name));
     await this.#run(others.map((name) => `shutdown sessions server ${listener}/${name}`));
     const [, former = ""] = (await ask(this.#paths.master, "show proc")).split("# old workers");
@@ -84,9 +95,9 @@ export class HaproxyConsole {
     for (const [, pid] of former.matchAll(/^(\d+) +worker/gm)) {
       // A former worker refuses commands that name a server.
       const sessions = await ask(this.#paths.master, `@!${pid} show sess`);
-      for (const { id } of sessionsElsewhere(sessions, listener, kept)) {
+      for (const { id, isWaiting } of sessionsElsewhere(sessions, listener, [...kept, refusingServer])) {
         hadSessions = true;
-        await ask(this.#paths.master, `@!${pid} shutdown session ${id}`);
+        if (endsWaiting || !isWaiting) await ask(this.#paths.master, `@!${pid} shutdown session ${id}`);
       }
     }
     return hadSessions;
@@ -123,8 +134,12 @@ function nodeServers(output: string): Map<string, number> {
 /** Picks from the output of "show sess" the listener's sessions on all servers but `kept`. */
 function sessionsElsewhere(output: string, listener: Listener, kept: readonly string[]) {
   return [...output.matchAll(/^(0x\w+): .* be=(\S+) srv=(\S+)(.*)/gm)]
-    .filter(([, , backend, server = ""]) => backend === listener && ![...kept, ...ownServers].includes(server))
-    .map(([, id, , , details = ""]) => ({ id, isEstablished: details.includes(establishedBackend) }));
+    .filter(([, , backend, server = ""]) => backend === listener && !kept.includes(server))
+    .map(([, id, , server = "", details = ""]) => ({
+      id,
+      isWaiting: waitingServers.includes(server),
+      isEstablished: details.includes(establishedBackend),
+    }));
 }
 
 /** A server's ID decides which clients it gets, so it must be the same in every worker. */

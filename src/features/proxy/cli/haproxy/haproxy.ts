@@ -34,6 +34,8 @@ const reloadTimeoutMs = 3000;
 const reloadRetryMs = 10_000;
 /** The time that connecting clients get to move to the new primary. Closing their sessions would leave them hanging. */
 const closeDelayMs = connectAttemptMs + 300;
+/** A session that was just beginning to wait is missed the first time. */
+const wakeAgainMs = [30, 100];
 
 export class Haproxy {
   readonly #directory: string;
@@ -109,6 +111,7 @@ export class Haproxy {
       const admitsAny = verdicts?.some(({ kind }) => kind === "admitted") ?? !awaitsRules(this.#directory, listener);
       const targets = held.includes(listener) || !admitsAny ? [] : routing.targets[listener];
       await this.#console.setTargets(listener, routing.servers, targets);
+      if (listener === "primary" && targets.length > 0) await this.#wakeWaitingSessions();
       if (this.#closing.get(listener)?.targets !== targets.join())
         this.#closing.set(listener, { targets: targets.join(), atMs: performance.now() + closeDelayMs });
     }
@@ -124,6 +127,12 @@ export class Haproxy {
     const targets = listeners.map((one) => `${one} address: ${describe(one)}`).join("; ");
     if (targets !== this.#targets) this.#log(targets);
     this.#targets = targets;
+  }
+
+  async #wakeWaitingSessions(): Promise<void> {
+    await this.#console.wakeWaitingSessions();
+    // The next pass reports an HAProxy that has stopped answering.
+    for (const ms of wakeAgainMs) setTimeout(() => this.#console.wakeWaitingSessions().catch(() => {}), ms).unref();
   }
 
   /** True if new sessions go to a primary, while a former one may still have sessions. */
@@ -146,11 +155,12 @@ export class Haproxy {
   /** Returns false if the time has not come. */
   async #closeIfDue(listener: Listener, kept: readonly string[], needsNoDelay = false): Promise<boolean> {
     const closing = this.#closing.get(listener);
-    if (closing === undefined || (!needsNoDelay && performance.now() < closing.atMs)) return false;
-    const hadSessions = await this.#console.closeSessions(listener, kept);
+    const isDue = closing !== undefined && performance.now() >= closing.atMs;
+    if (closing === undefined || !(isDue || needsNoDelay)) return false;
+    const hadSessions = await this.#console.closeSessions(listener, kept, isDue);
     // HAProxy does not confirm that a session has ended, so look again.
-    if (hadSessions) this.#closing.set(listener, { ...closing, atMs: performance.now() + verifyMs });
-    else this.#closing.delete(listener);
+    if (!hadSessions) this.#closing.delete(listener);
+    else if (isDue) this.#closing.set(listener, { ...closing, atMs: performance.now() + verifyMs });
     return true;
   }
 
