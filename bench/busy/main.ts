@@ -81,7 +81,17 @@ async function main(): Promise<number> {
   const rounds = await inDirectory(options.keep, (directory) => unlessStopped(measure(directory, options)));
   const { scale, clients, route, bindir } = options;
   const patroni = hasPatroni ? patroniVersion() : null;
-  const result: BusyResult = { scale, clients, route, leaseMs, patroni, rounds, machine: machine(bindir), loadBefore };
+  const result: BusyResult = {
+    scale,
+    clients,
+    route,
+    leaseMs,
+    patroni,
+    isSynchronous: true,
+    rounds,
+    machine: machine(bindir),
+    loadBefore,
+  };
   showTable(figureTable(result));
   showTable(verdictTable(result));
   const verdicts = judge(result);

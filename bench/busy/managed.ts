@@ -56,6 +56,8 @@ export async function startPatroni({ directory, network, template, options }: St
     password,
     settings,
     times: fastestTimes,
+    // This is faster than "quorum", in which a new primary's first commit waits for a standby.
+    synchronousMode: true,
     network: { etcd: { address: network.host(outside).address }, hosts: hosts.map((name) => network.host(name)) },
   });
   const members = cluster.servers.map(({ name }) => name);

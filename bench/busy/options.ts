@@ -20,7 +20,7 @@ export interface BusyOptions {
 const usage = `failover.sh --busy [--json] [OPTION...]
   --systems  any of ${systems.join(",")} (default all)
   --rows     any of ${rows.join(",")} (default all)
-  --rounds   default 10. Later entries override earlier ones for a system, a row or both: 10,wal=3,patroni=5,bare:wal=0
+  --rounds   default 5. Later entries override earlier ones for a system, a row or both: 10,wal=3,patroni=5,bare:wal=0
   --route    how pg_replica's client finds the primary: ${routes.join(", ")} (default ${routes[0]})
   --scale    of pgbench (default 50)
   --clients  of pgbench (default 200)
@@ -60,7 +60,7 @@ export function readOptions(args: readonly string[]): BusyOptions {
     subset("--systems", values.systems, systems),
     subset("--rows", values.rows, rows),
   ];
-  const counts = `10,${values.rounds ?? 10}`.split(",").map(readCount);
+  const counts = `5,${values.rounds ?? 5}`.split(",").map(readCount);
   const route = routes.find((one) => one === (values.route ?? routes[0]));
   if (route === undefined) throw new Error(`--route takes one of ${routes.join(", ")}, not "${values.route}"`);
   return {

@@ -47,6 +47,8 @@ export interface BusyResult extends Measured {
   readonly clients: number;
   readonly route: Route;
   readonly patroni: string | null;
+  /** The mode of both managers. Absent in results from before 0.10.0. */
+  readonly isSynchronous?: true;
   readonly machine: Machine;
   readonly loadBefore: readonly number[];
 }
@@ -79,31 +81,27 @@ export function roundsOf({ rounds }: Measured, system: SystemName, row: Row): Ro
 
 export function judge(measured: Measured): BusyVerdict[] {
   const own = (row: Row) => roundsOf(measured, "pg_replica", row);
-  const [crash, wal, host] = [own("crash"), own("wal"), own("host")];
-  const [bare, patroni] = [roundsOf(measured, "bare", "crash"), roundsOf(measured, "patroni", "crash")];
+  const [all, crash, host] = [rows.flatMap(own), own("crash"), own("host")];
+  const ratio = (target: string, ours: Round[], theirs: Round[], factor: number, figure = medianOutage) =>
+    verdict(target, [ours, theirs], () => within(figure(ours), figure(theirs), factor));
+  const againstPatroni = (target: string, row: Row, factor: number, figure = medianOutage) =>
+    ratio(target, own(row), roundsOf(measured, "patroni", row), factor, figure);
   const beyondMs = ({ outageMs, replayMs }: Round) => outageMs - measured.leaseMs - failoverDelayMs - replayMs;
   return [
-    verdict("A crash loses no acknowledged commit", [[...crash, ...wal]], () => {
-      const all = [...crash, ...wal];
-      return [`${sum(all, "lost")} of ${sum(all, "acknowledged")} lost`, sum(all, "lost") === 0];
-    }),
-    verdict("The median crash is within 1.5 x bare", [crash, bare], () =>
-      within(medianOutage(crash), medianOutage(bare), 1.5),
-    ),
-    verdict("The worst crash is faster than Patroni's median", [crash, patroni], () => {
-      const [worst, theirs] = [worstOutage(crash), medianOutage(patroni)];
-      return [comparison(worst, theirs), worst < theirs];
-    }),
-    verdict("Long after a checkpoint, the median crash is within 1.2 x the usual one", [wal, crash], () =>
-      within(medianOutage(wal), medianOutage(crash), 1.2),
-    ),
+    verdict("No acknowledged commit is lost", [all], () => [
+      `${sum(all, "lost")} of ${sum(all, "acknowledged")} lost`,
+      sum(all, "lost") === 0,
+    ]),
+    againstPatroni("The median crash is within half of Patroni's", "crash", 1 / 2),
+    ratio("The median crash is within 1.5 x bare", crash, roundsOf(measured, "bare", "crash"), 1.5),
+    againstPatroni("The median switchover is within half of Patroni's", "switchover", 1 / 2),
+    againstPatroni("The median lost host is within a third of Patroni's", "host", 1 / 3),
+    againstPatroni("After a crash, all nodes are back in half of Patroni's time", "crash", 1 / 2, medianBack),
+    ratio("Long after a checkpoint, the median crash is within 1.2 x the usual one", own("wal"), crash, 1.2),
     verdict("Every lost host is replaced within the lease, the failover delay and replay, plus 1 s", [host], () => {
       const worst = Math.max(...host.map(beyondMs));
       return [`at worst ${seconds(worst)} beyond the lease, the delay and replay`, worst <= hostAllowanceMs];
     }),
-    verdict("After a crash, all nodes are back no later than with Patroni", [crash, patroni], () =>
-      within(medianBack(crash), medianBack(patroni), 1),
-    ),
   ];
 }
 

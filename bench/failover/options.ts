@@ -15,7 +15,7 @@ const usage = `failover.sh [--json] [--rounds N] [--cause ${causes.join("|")}|al
   --nodes    of the cluster, 3 to 9 (default 3)
   --failover-timeout-ms  pg_replica.failover_timeout_ms, from 500 (default 2000)
   --bundle   measure this pg_replica.mjs instead of the installed one
-  --quorum   with pg_replica.synchronous = quorum
+  --async    with pg_replica.synchronous = async, instead of quorum
   --busy     under load, beside bare PostgreSQL and Patroni; see --busy --help
   --keep     leave the servers' folder (with their logs) where it is`;
 
@@ -32,7 +32,7 @@ export function readOptions(args: readonly string[]): FailoverOptions {
       bindir: { type: "string" },
       bundle: { type: "string" },
       keep: { type: "boolean", default: false },
-      quorum: { type: "boolean", default: false },
+      async: { type: "boolean", default: false },
       help: { type: "boolean", default: false },
     },
   });
@@ -40,11 +40,11 @@ export function readOptions(args: readonly string[]): FailoverOptions {
     console.log(usage);
     process.exit(0);
   }
-  const { json, keep, quorum, nodes, "failover-timeout-ms": timeout } = values;
+  const { json, keep, nodes, "failover-timeout-ms": timeout } = values;
   return {
     json,
     keep,
-    quorum,
+    quorum: !values.async,
     rounds: numberIn("--rounds", values.rounds, 1, 1000),
     causes: readCauses(values.cause ?? "all"),
     nodes: numberIn("--nodes", nodes ?? "3", 3, 9),

@@ -40,8 +40,8 @@ export interface PatroniOptions {
   readonly settings: Readonly<Record<string, string>>;
   /** Follows Debian's template: configuration outside the data directory, and local logins without a password. */
   readonly debianLayout?: boolean;
-  /** Sets `synchronous_mode` to quorum. */
-  readonly isQuorum?: boolean;
+  /** `synchronous_mode`; default: false. */
+  readonly synchronousMode?: boolean | "quorum";
   /** Where a node keeps its WAL; default: in its data directory. */
   readonly walDirectory?: (name: string) => string;
   /** Of the roles postgres and replicator; default: random. */
@@ -179,6 +179,9 @@ export class PatroniCluster implements Subject {
       if (leader === undefined) return "Patroni knows no leader";
       const idle = members.filter(({ state }) => state === "running" || state === "streaming");
       if (idle.length !== this.#nodes.length) return members.map(({ name, state }) => `${name} ${state}`).join(", ");
+      // Patroni promotes no other standby in this mode.
+      if (this.#options.synchronousMode === true && !members.some(({ role }) => role === "sync_standby"))
+        return "Patroni has chosen no synchronous standby";
       const { rows } = await withClient(this.config(leader.name), (client) =>
         client.query<{ done: boolean }>(
           `SELECT NOT pg_is_in_recovery() AND count(*) = 2 AS done FROM pg_stat_replication
@@ -289,7 +292,7 @@ export class PatroniCluster implements Subject {
 
   /** JSON is YAML too. */
   #configuration({ name, host, port, apiPort, pgdata }: Node): object {
-    const { directory, bindir, times, settings, debianLayout, isQuorum, walDirectory } = this.#options;
+    const { directory, bindir, times, settings, debianLayout, synchronousMode, walDirectory } = this.#options;
     const walOptions = walDirectory === undefined ? [] : [{ waldir: walDirectory(name) }];
     const role = (username: string) => ({ username, password: this.#password });
     const api = `${host.address}:${apiPort}`;
@@ -303,7 +306,7 @@ export class PatroniCluster implements Subject {
         // Patroni takes some settings, such as max_connections, only from here.
         dcs: {
           ...times,
-          ...(isQuorum && { synchronous_mode: "quorum" }),
+          ...(synchronousMode && { synchronous_mode: synchronousMode }),
           postgresql: { use_pg_rewind: true, use_slots: true, parameters: settings },
         },
         initdb: [{ encoding: "UTF8" }, { locale: "C.UTF-8" }, "data-checksums", ...walOptions],

@@ -15,10 +15,11 @@ export interface Options {
   readonly rounds: number;
 }
 
+const defaultSystems = "quorum,patroni";
 const faults = [...disturbances, ...failures];
 
 const usage = `hiccups.sh [--json] [OPTION...]
-  --systems  any of ${systems.join(",")} (default all); the first two are pg_replica's modes
+  --systems  any of ${systems.join(",")} (default ${defaultSystems}); the first two are pg_replica's modes
   --rounds   of each fault (default 2)
   --serial   measure one system at a time
   --keep     keep the logs of all rounds in build/hiccups, and not only of those that miss a target
@@ -52,7 +53,7 @@ export function readOptions(args: readonly string[]): Options {
     keep: values.keep === true,
     serial: values.serial === true,
     bindir: findBindir(values.bindir),
-    systems: [...new Set(subset("--systems", values.systems, systems))],
+    systems: [...new Set(subset("--systems", values.systems ?? defaultSystems, systems))],
     only: subset("--only", values.only, names),
     rounds: wholeNumber("--rounds", values.rounds ?? "2"),
   };

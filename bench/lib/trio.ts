@@ -65,7 +65,7 @@ export async function startReplicaTrio(
 
 export async function startPatroniTrio(
   { directory, bindir }: TrioOptions,
-  more: Partial<Pick<PatroniOptions, "settings" | "isQuorum" | "walDirectory">> = {},
+  more: Partial<Pick<PatroniOptions, "settings" | "synchronousMode" | "walDirectory">> = {},
   adaptHost: AdaptHost = (host) => host,
 ): Promise<Trio & { readonly cluster: PatroniCluster }> {
   const hosts = [...patroniHosts, "etcd"];

@@ -10,7 +10,7 @@ export function hiccupsSection(kept: Kept<HiccupsResult>): string {
   return `## Short disturbances
 
 The disturbances last up to 5 s: paused nodes, network outages, packet loss, forgotten connections, and a stalled or killed agent.
-Three nodes have their default settings and a light load, with a write transaction open throughout. The clients have no timeouts. Those of
+Three nodes have their default timeouts and a light load, with a write transaction open throughout. The clients have no timeouts. Those of
 pg_replica connect directly, and through the primary and pooled addresses of a proxy on their own host.
 ${patroni === null ? "" : `Those of Patroni ${patroni.replace(/^patroni /, "")}, which replicates asynchronously, connect directly.`}
 

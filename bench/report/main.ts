@@ -19,7 +19,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   routes: "bench/routes.sh --json",
   proxy: "bench/routes.sh --routes local --cost --pairs 15 --json",
   hiccups: "bench/hiccups.sh --rounds 1 --json",
-  busy: "bench/failover.sh --busy --rounds 3,wal=0,bare=0,bare:crash=3 --json",
+  busy: "bench/failover.sh --busy --rounds 5,wal=0,bare=0,bare:crash=5 --json",
   sick: "bench/failover.sh --sick --json",
   scale: "bench/scale.sh --json",
   upgrades: "bench/lifecycle.sh --only upgrades --sizes 1000 --json",

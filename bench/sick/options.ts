@@ -16,8 +16,10 @@ export interface Options {
   readonly clusters: number;
 }
 
+const defaultSystems = "quorum,patroni-quorum";
+
 const usage = `failover.sh --sick [--json] [OPTION...]
-  --systems   any of ${systems.join(",")} (default all); the first two are pg_replica's modes
+  --systems   any of ${systems.join(",")} (default ${defaultSystems}); the first two are pg_replica's modes
   --rounds    of each row (default 1)
   --clusters  of each system, which share its rows and run at the same time (default 1)
   --resume    reuse the rounds of earlier runs, whichever systems and rows those had, and measure only the missing ones
@@ -56,7 +58,7 @@ export function readOptions(args: readonly string[]): Options {
     resume: values.resume === true,
     bindir: findBindir(values.bindir),
     patroniTemplate: values["patroni-template"] ?? "/usr/share/doc/patroni/examples/haproxy.cfg",
-    systems: [...new Set(subset("--systems", values.systems, systems))],
+    systems: [...new Set(subset("--systems", values.systems ?? defaultSystems, systems))],
     rows: [...new Set(subset("--rows", values.rows, rows))],
     rounds: wholeNumber("--rounds", values.rounds ?? "1"),
     clusters: wholeNumber("--clusters", values.clusters ?? "1"),

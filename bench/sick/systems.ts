@@ -54,7 +54,8 @@ async function startReplica(mode: SystemName, volumes: Volumes, options: SystemO
 }
 
 async function startPatroni(mode: SystemName, volumes: Volumes, options: SystemOptions): Promise<System> {
-  const more = { settings, isQuorum: isQuorum(mode), walDirectory: (name: string) => volumes.walDirectory(name) };
+  const synchronousMode = isQuorum(mode) && ("quorum" as const);
+  const more = { settings, synchronousMode, walDirectory: (name: string) => volumes.walDirectory(name) };
   const { cluster, ...trio } = await startPatroniTrio(options, more, (host, name) => volumes.mountedOn(host, name));
   return {
     ...trio,

@@ -5,11 +5,11 @@ import { readOptions } from "../../../../bench/busy/options.js";
 const read = (...args: string[]) => readOptions(args);
 
 describe("bench/busy: options", () => {
-  it("a later entry of --rounds overrides an earlier one, and the rest stays at 10", () => {
-    const { rounds } = read("--rounds", "wal=3,patroni=5,patroni:wal=0");
+  it("a later entry of --rounds overrides an earlier one, and the rest stays at 5", () => {
+    const { rounds } = read("--rounds", "wal=3,patroni=4,patroni:wal=0");
     assert.deepEqual(
       [rounds("bare", "crash"), rounds("bare", "wal"), rounds("patroni", "host"), rounds("patroni", "wal")],
-      [10, 3, 5, 0],
+      [5, 3, 4, 0],
     );
   });
 

@@ -12,9 +12,12 @@ function rounds(system: SystemName, row: Row, outages: readonly number[], more: 
 const atTheLimit = {
   crash: rounds("pg_replica", "crash", [900, 1200, 5999]),
   wal: rounds("pg_replica", "wal", [1440]),
-  host: rounds("pg_replica", "host", [7000, 9000], { replayMs: 1000 }),
+  switchover: rounds("pg_replica", "switchover", [500]),
+  host: rounds("pg_replica", "host", [7000, 8000, 9000], { replayMs: 1000 }),
   bare: rounds("bare", "crash", [700, 800, 5000], { lost: 2, backMs: null }),
-  patroni: rounds("patroni", "crash", [3000, 6000, 20_000], { lost: 1 }),
+  patroni: rounds("patroni", "crash", [2000, 2400, 20_000], { lost: 1, backMs: 18_000 }),
+  patroniSwitchover: rounds("patroni", "switchover", [1000]),
+  patroniHost: rounds("patroni", "host", [24_000]),
 };
 
 function verdicts(changes: Partial<typeof atTheLimit>) {
@@ -31,18 +34,22 @@ describe("bench/busy: verdicts", () => {
   it("meets every target at its limit, whatever the baselines lose", () => {
     assert.deepEqual(
       verdicts({}).map(({ isMet }) => isMet),
-      [true, true, true, true, true, true],
+      [true, true, true, true, true, true, true, true],
     );
   });
 
-  it("misses a target for one lost commit in either kind of crash", () => {
-    assertMissesOnly(/loses no/, { crash: rounds("pg_replica", "crash", [1200], { lost: 1 }) });
-    assertMissesOnly(/loses no/, { wal: rounds("pg_replica", "wal", [1200], { lost: 1 }) });
+  it("misses a target for one lost commit in any row", () => {
+    for (const row of ["crash", "switchover", "host", "wal"] as const)
+      assertMissesOnly(/is lost/, {
+        [row]: atTheLimit[row].map((round, at) => ({ ...round, lost: Number(at === 0) })),
+      });
   });
 
-  it("compares the median crash with bare PostgreSQL's, and the worst with Patroni's median", () => {
-    assertMissesOnly(/1\.5 x bare/, { crash: rounds("pg_replica", "crash", [900, 1201, 1300]) });
-    assertMissesOnly(/worst crash/, { crash: rounds("pg_replica", "crash", [900, 1200, 6000]) });
+  it("compares the median crash with bare PostgreSQL's, and each median with Patroni's", () => {
+    assertMissesOnly(/1\.5 x bare/, { bare: rounds("bare", "crash", [799]) });
+    assertMissesOnly(/crash is within half/, { patroni: rounds("patroni", "crash", [2399], { backMs: 18_000 }) });
+    assertMissesOnly(/switchover/, { patroniSwitchover: rounds("patroni", "switchover", [999]) });
+    assertMissesOnly(/a third/, { patroniHost: rounds("patroni", "host", [23_999]) });
   });
 
   it("compares a crash long after a checkpoint with pg_replica's own usual crash", () => {
@@ -50,23 +57,27 @@ describe("bench/busy: verdicts", () => {
   });
 
   it("allows each lost host only the replay of its own round", () => {
-    assertMissesOnly(/lost host/, { host: [...atTheLimit.host, ...rounds("pg_replica", "host", [8001])] });
+    assertMissesOnly(/Every lost host/, { host: [...atTheLimit.host, ...rounds("pg_replica", "host", [7000, 8001])] });
   });
 
   it("misses a target for a round without a primary, however long replay took", () => {
     const failed = rounds("pg_replica", "host", [60_000], { hasWritten: false, replayMs: 60_000 });
-    assertMissesOnly(/lost host/, { host: [...atTheLimit.host, ...failed] });
+    const found = verdicts({ host: [...atTheLimit.host, ...failed] }).filter(({ target }) => /lost host/.test(target));
+    assert.deepEqual(
+      found.map(({ isMet }) => isMet),
+      [false, false],
+    );
     assert.equal(figureTable({ leaseMs: 3000, rounds: failed })[1]?.[4], "no primary in 1");
   });
 
-  it("misses a target if the nodes are back later than Patroni's", () => {
+  it("misses a target if the nodes need more than half of Patroni's time to come back", () => {
     assertMissesOnly(/all nodes/, { crash: rounds("pg_replica", "crash", [1200], { backMs: 9001 }) });
   });
 
   it("gives no verdict on a target whose rounds were left out", () => {
     assert.deepEqual(
-      verdicts({ bare: [], patroni: [], wal: [], host: [] }).map(({ isMet }) => isMet),
-      [true, null, null, null, null, null],
+      verdicts({ bare: [], patroni: [], wal: [], host: [], switchover: [] }).map(({ isMet }) => isMet),
+      [true, null, null, null, null, null, null, null],
     );
   });
 });
