@@ -193,6 +193,8 @@ global
     stats socket ${paths.worker} mode 600 level admin expose-fd listeners
     maxconn ${maxSessions}
     no strict-limits
+    # A busy HAProxy would otherwise make attempts faster than it accepts them. Once a backlog is full, sessions use up their retries at once.
+    tune.maxaccept 1000
     # From 3.3 on, the default would end the sessions that have outlasted 50 reloads.
     mworker-max-reloads 1000000
     # Another HAProxy on the same port would otherwise get half of the clients.
@@ -231,8 +233,10 @@ ${section(
 
 # The controller can end all sessions of a server with one command, but not those of a frontend.
 listen relay
-    bind unix@${paths.relay} mode 600
+    bind unix@${paths.relay} mode 600 backlog ${maxSessions}
     no log
+    # Further attempts wait in the backlog, and leave the global maxconn to clients.
+    maxconn 1000
     # At maxconn, these sessions must not hold the places that their other ends are waiting for.
     timeout server ${2 * connectAttemptMs}ms
     timeout server-fin 1ms
