@@ -126,6 +126,7 @@ export function createReconciler(
       unfit,
       propose,
       onPassDue,
+      wakeClients: () => poolers.wakeClients(),
     }),
   );
   const rejoiner = new Rejoiner(

@@ -51,14 +51,18 @@ export class RunningFeatures implements DrainParticipants {
     return this.#started.map(({ running }) => running);
   }
 
-  stateChanged(): void {
+  wakeClients(): void {
     this.#forClients((running) => running.wakeClients?.());
+  }
+
+  stateChanged(): void {
+    this.wakeClients();
     for (const started of this.#started) this.#work(started, (running) => running.poll?.());
     this.#update();
   }
 
   beforeGossip(): void {
-    this.#forClients((running) => running.wakeClients?.());
+    this.wakeClients();
     for (const started of this.#started) this.#work(started, (running) => running.beforeGossip?.());
     this.#update();
   }

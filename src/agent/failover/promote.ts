@@ -50,6 +50,8 @@ export interface PromoterOptions extends NodeContext {
   readonly propose: (command: CommandBody) => Promise<void>;
   /** Asks the reconciler for another pass. */
   readonly onPassDue: () => void;
+  /** Tells the proxies what has changed. */
+  readonly wakeClients: () => void;
 }
 
 /** Time allowed for disconnecting the standbys of a restarted primary, which takes tens of milliseconds each. */
@@ -187,6 +189,8 @@ export class Promoter {
       this.#problems.warn(`the lease of ${formatToken(token)} was lost before the server was opened`);
       return false;
     }
+    // Their clients need not wait for `opened` to commit, just as those that connect directly do not.
+    this.#options.wakeClients();
     log.info(`this server is the primary under token ${formatToken(token)}, timeline ${timeline}`);
     hooks.roleChanged("primary", token);
     this.#problems.forget();

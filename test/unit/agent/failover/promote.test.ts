@@ -16,7 +16,7 @@ import { failWith, hang, ScriptedNode } from "./scripted-node.js";
 const fork = { timeline: 3, forkLsn: "0/200" };
 const list: SyncList = { members: [1, 3], acks: 1 };
 const endOfRecovery = ["hold connections", "take over", "record", "promote"];
-const opening = ["marker", "open", "opened"];
+const opening = ["marker", "open", "wake clients", "opened"];
 
 /** A failover has begun. The leader confirms each renewal after 1 ms. */
 class Candidate extends ScriptedNode {
@@ -102,6 +102,7 @@ class Candidate extends ScriptedNode {
       record,
       serverMonitor,
       syncList: this.syncList,
+      wakeClients: () => void this.step("wake clients"),
       ...reconciler,
     });
   }

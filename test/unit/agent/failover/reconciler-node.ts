@@ -294,6 +294,7 @@ export class Node {
       unfit: this.unfit,
       propose: (command: CommandBody) => proposeOrWarn(fakes, command),
       onPassDue: () => this.reconciler.kick(),
+      wakeClients: () => {},
     };
     const rejoiner = new Rejoiner({
       ...shared,
