@@ -18,14 +18,13 @@ export class Configurator {
   }
 
   /** What a reload would read. Call it only when one is needed, because it disables the lines that would block it. */
-  async fileSettings(): Promise<FileSetting[]> {
-    await this.#repair();
-    return this.#access.fileSettings();
+  fileSettings(): Promise<FileSetting[]> {
+    return this.#repairs.run(() => disableRejectedLines(this.#access, this.#onDisabled));
   }
 
   /** As `ServerAccess.reload`, but first disables the lines that would make PostgreSQL discard it. */
   async reload(receivedLsn?: Lsn | null): Promise<boolean> {
-    await this.#repair();
+    await this.fileSettings();
     return this.#access.reload(receivedLsn);
   }
 
@@ -38,10 +37,6 @@ export class Configurator {
   nextGeneration(inForce = 0): number {
     this.#generation = Math.max(this.#generation, inForce) + 1;
     return this.#generation;
-  }
-
-  #repair(): Promise<void> {
-    return this.#repairs.run(() => disableRejectedLines(this.#access, this.#onDisabled));
   }
 }
 

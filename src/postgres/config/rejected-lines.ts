@@ -36,14 +36,17 @@ export const movedPrefix = "# moved by pg_replica because the server could not r
 /** Ends a repair that something else keeps undoing. */
 const maxSteps = 1000;
 
-/** @throws ServerError if a line cannot be disabled */
-export async function disableRejectedLines(server: Server, onDisabled: (line: DisabledLine) => void): Promise<void> {
+/** Returns what a reload would now read. @throws ServerError if a line cannot be disabled */
+export async function disableRejectedLines(
+  server: Server,
+  onDisabled: (line: DisabledLine) => void,
+): Promise<FileSetting[]> {
   let editor: Editor | undefined;
   // PostgreSQL stops at the first syntax error in a file, so it is asked again after each change.
   for (let step = 0; ; step += 1) {
     const settings = await server.fileSettings();
     const bad = settings.find(({ error }) => error !== "");
-    if (bad === undefined) return;
+    if (bad === undefined) return settings;
     const { file, line, error } = bad;
     if (file === "") throw new ServerError("SERVER_STATE", `PostgreSQL cannot reload its configuration: ${error}`);
     try {
