@@ -9,6 +9,7 @@ import {
   recordFile,
   witnessEnvironmentFile,
 } from "../setup/layout.js";
+import { readEnvironment } from "../setup/local-node.js";
 
 /** Deletes `files` in order, with their unfinished replacements, and then the directory if nothing else is in it. */
 export function deleteOwnFiles(directory: string, files: readonly string[]): void {
@@ -26,11 +27,16 @@ export function removeIfEmpty(directory: string): void {
   }
 }
 
+/** The names of the variables from Patroni's unit. Their file stays, because it may be the only copy of the archive's keys. */
+export function inheritedVariables(directory = configDirectory): string[] {
+  return Object.keys(readEnvironment(join(directory, basename(inheritedEnvironmentFile))));
+}
+
 /** The environment file goes last, because it keeps `setup` from starting anew on a machine that has half left. */
 export function deleteSetupFiles(isWitness: boolean, directory = configDirectory): void {
   deleteOwnFiles(directory, [
     logNote,
-    inheritedEnvironmentFile,
+    ...(inheritedVariables(directory).length === 0 ? [inheritedEnvironmentFile] : []),
     recordFile,
     isWitness ? witnessEnvironmentFile : nodeEnvironmentFile,
   ]);

@@ -14,12 +14,13 @@ import { isRoot } from "../privileges/root.js";
 import { debianClusters, debianFile } from "../setup/debian.js";
 import { disconnectUnits, hasDebianTools, unitDirectory } from "../setup/debian-habits.js";
 import { queryProgram, runSystemCommand, serverAccount } from "../setup/host.js";
-import { serverUser } from "../setup/layout.js";
+import { inheritedEnvironmentFile, serverUser } from "../setup/layout.js";
 import type { LocalNode } from "../setup/local-node.js";
 import { hasSystemd } from "../setup/runner.js";
 import { mountsFile, nodeMounts } from "../setup/service.js";
 import { unitCommand, unitText } from "../setup/unit-text.js";
 import type { PlainServer } from "./departure.js";
+import { inheritedVariables } from "./own-files.js";
 
 const plainUnit = "postgresql-local.service";
 
@@ -61,6 +62,15 @@ export function describeService(server: PlainServer): string {
   if (server.debianCluster !== null) return `Debian's cluster ${server.debianCluster}, started now and at boot`;
   if (isRoot() && hasSystemd()) return `${plainUnit}, started now and at boot`;
   return `started now; to start it at boot, have your service manager run: ${shellCommand(startCommand(server))}`;
+}
+
+/** Says what becomes of the variables from Patroni's unit, or returns null if there are none. */
+export function describeVariables({ debianCluster }: PlainServer): string | null {
+  const names = inheritedVariables().join(", ");
+  if (names === "") return null;
+  const kept = `${names} from Patroni's unit are kept in ${inheritedEnvironmentFile}`;
+  if (debianCluster === null) return kept;
+  return `${kept}; if archive_command needs them, copy them to ${debianFile(debianCluster, "environment")} and restart`;
 }
 
 function startCommand({ pgdata, bindir, configFile }: PlainServer): string[] {
@@ -106,6 +116,7 @@ function writePlainUnit({ pgdata, bindir, configFile }: PlainServer): string {
     Unit: { Description: "PostgreSQL", After: "network.target", RequiresMountsFor: nodeMounts(pgdata) ?? [] },
     Service: {
       User: serverUser,
+      ...(inheritedVariables().length > 0 && { EnvironmentFile: `-${inheritedEnvironmentFile}` }),
       ExecStart: unitCommand([join(bindir, "postgres"), "-D", pgdata, configOption(configFile)]),
       ExecReload: "/bin/sh -c 'kill -HUP $MAINPID'",
       KillMode: "mixed",

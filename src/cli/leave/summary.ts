@@ -12,7 +12,7 @@ import { formatRows, nextLine } from "../setup/summary.js";
 import type { PlainServer } from "./departure.js";
 import { ownIssuer, usesOwnCredentials } from "./detach.js";
 import { type Decision, leaderOf } from "./membership.js";
-import { describeService } from "./services.js";
+import { describeService, describeVariables } from "./services.js";
 
 const outcomes = {
   primary: "become an ordinary, writable PostgreSQL server, without automatic failover",
@@ -37,6 +37,7 @@ export function describeDeparture(
     Server: server && `${server.pgdata} is restarted, which disconnects its clients`,
     Service: server && describeService(server),
     Configuration: server && `${server.configFile}; parameters and access rules keep their effect`,
+    Environment: server && node.service && describeVariables(server),
     Replication: {
       primary: "commits wait for none of the former members; pg_replica's slots are dropped, and yours stay",
       standby: `${source}, asynchronously; pg_replica's slots and the copies of the primary's are dropped`,

@@ -33,7 +33,7 @@ const memberSchema = v.object({
 export type Member = v.InferOutput<typeof memberSchema>;
 
 const answers = {
-  "/config": v.record(v.string(), v.unknown()),
+  "/config": v.looseObject({ postgresql: v.nullish(v.looseObject({ pre_promote: v.nullish(v.string()) })) }),
   "/cluster": v.object({ members: v.array(memberSchema) }),
   // Only pg_replica's answer has `raft`.
   "/patroni": v.object({ role: v.optional(v.string()), pause: v.optional(v.boolean()), raft: v.optional(v.unknown()) }),
@@ -68,15 +68,9 @@ export async function ask<Path extends keyof typeof answers>(
   return send(access, "GET", new URL(path, url), answers[path]);
 }
 
-/** The pause is stored in the DCS, so it outlasts every Patroni process. @throws CliError */
-export async function requestPause(access: ApiAccess): Promise<void> {
-  await send(access, "PATCH", new URL("/config", access.url), v.unknown(), '{"pause": true}');
-}
-
-/** Patroni checks credentials only for a change. This one removes a key that does not exist. @throws CliError */
-export async function requireWriteAccess(access: ApiAccess): Promise<void> {
-  if ((await ask(access, "/patroni")).pause !== true)
-    await send(access, "PATCH", new URL("/config", access.url), v.unknown(), '{"pg_replica": null}');
+/** The change is stored in the DCS, so it outlasts every Patroni process. @throws CliError */
+export async function patchConfig(access: ApiAccess, patch: object): Promise<void> {
+  await send(access, "PATCH", new URL("/config", access.url), v.unknown(), JSON.stringify(patch));
 }
 
 async function send<Schema extends v.GenericSchema>(

@@ -1,7 +1,7 @@
 /** Makes sure that no Patroni will promote, demote or restart a server. */
 import { waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
-import { type ApiAccess, ask, requestPause } from "./api.js";
+import { type ApiAccess, ask, patchConfig } from "./api.js";
 
 export interface KnownMember {
   readonly name: string;
@@ -11,11 +11,33 @@ export interface KnownMember {
 
 /** A member reads the pause in its next cycle, which takes `loop_wait`. @throws CliError */
 export async function pausePatroni(api: ApiAccess, members: readonly KnownMember[], timeoutMs: number): Promise<void> {
-  if ((await ask(api, "/patroni")).pause !== true) await requestPause(api);
+  if ((await ask(api, "/patroni")).pause !== true) await patchConfig(api, { pause: true });
   const wait = await waitUntil(timeoutMs, 250, async () => (await whyNotPaused(api, members)) ?? true);
   if (wait.kind === "met") return;
   const hint = 'Run this command again, or give up the move with "patronictl resume".';
   throw new CliError("not-paused", `could not pause Patroni: ${wait.why}`, hint, exitCodes.failed);
+}
+
+/** A pre_promote script that always fails. The operator's own script follows as its arguments, so that it is not lost. */
+const veto = "false pg_replica";
+
+/** Keeps the remaining standbys from being promoted, also by `patronictl resume` or `failover`. @throws CliError */
+export async function vetoPromotions(api: ApiAccess): Promise<void> {
+  const script = (await ask(api, "/config")).postgresql?.pre_promote ?? "";
+  if (!script.startsWith(veto)) await patchConfig(api, { postgresql: { pre_promote: `${veto} ${script}`.trim() } });
+}
+
+/** Returns the dynamic configuration as it was before `vetoPromotions`. @throws CliError */
+export async function readDynamicConfig(api: ApiAccess): Promise<object> {
+  const config = await ask(api, "/config");
+  const { pre_promote: script, ...postgresql } = config.postgresql ?? {};
+  const own = script?.startsWith(veto) ? script.slice(veto.length).trim() : script;
+  return { ...config, postgresql: { ...postgresql, ...(own && { pre_promote: own }) } };
+}
+
+/** Patroni checks credentials only for a change. This one removes a key that does not exist. @throws CliError */
+export async function requireWriteAccess(api: ApiAccess): Promise<void> {
+  await patchConfig(api, { pg_replica: null });
 }
 
 /** Also objects to a member that has changed its role. A member that does not answer may have been promoted. */

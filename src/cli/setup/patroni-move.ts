@@ -3,7 +3,7 @@
  *
  * The order of the steps keeps Patroni and pg_replica from controlling one server, wherever the command or the machine stops:
  *
- * 1. Patroni is paused on every member. The pause is stored in the DCS.
+ * 1. Patroni is paused on every member, and gets a pre_promote script that always fails. Both are stored in the DCS.
  * 2. Patroni is kept from starting on this machine.
  * 3. Patroni is stopped, and then its server.
  * 4. pg_replica's service is enabled and started.
@@ -107,7 +107,7 @@ export function describeMove(takeover: Takeover, isUnit: boolean): string {
   const rows = {
     Patroni: [
       `is paused on all members and stopped here, and ${describeBar(takeover)}`,
-      "do not resume it before every member has moved",
+      "can promote no standby from then on, because its pre_promote is set to fail",
     ],
     Kept: ["the data, parameters, access rules and tags", `the health checks at ${api.url}`, ...listOf(kept)],
     ...report,

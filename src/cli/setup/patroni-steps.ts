@@ -16,7 +16,7 @@ import { listSetting, writeInheritedList } from "../node/adopt-sync.js";
 import { serverMajor, walSegmentBytes } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
 import { ownPatch, quorumPatch } from "../patroni/patches.js";
-import { pausePatroni, whyNotPaused } from "../patroni/pause.js";
+import { pausePatroni, vetoPromotions, whyNotPaused } from "../patroni/pause.js";
 import { querySuperuser } from "../patroni/server-facts.js";
 import { requireTurn } from "../patroni/survey.js";
 import { memberSlot, type Takeover } from "../patroni/takeover.js";
@@ -41,7 +41,8 @@ export async function performMoveStep(step: MoveStep, terminal: Terminal): Promi
       if (!self.isPrimary && plan.tokenId !== undefined) await requireTurn(api, self.name);
       return check(plan, takeover, terminal);
     case "pause":
-      return pausePatroni(api, self.isPrimary ? [self, ...others] : [self], timeoutMs);
+      await pausePatroni(api, self.isPrimary ? [self, ...others] : [self], timeoutMs);
+      return self.isPrimary ? vetoPromotions(api) : undefined;
     case "confirmPause":
       return confirmPause(takeover);
     case "announce":
@@ -83,7 +84,7 @@ async function check(plan: Plan, { document, self, others }: Takeover, terminal:
   await planAdoption({ ...flags, set: plan.set }, bindir, self.isPrimary, { ...terminal, note: () => undefined });
 }
 
-/** An operator may have resumed Patroni, which then promotes another member. */
+/** A Patroni that was resumed stops its server as it ends, and a pre_promote in a member's own file overrides the veto. */
 async function confirmPause({ api, others }: Takeover): Promise<void> {
   const why = await whyNotPaused(api, others).catch(describeError);
   if (why === null) return;

@@ -69,6 +69,12 @@ withMachines("setup --from-patroni", () => {
       await a.waitForRows("SELECT application_name FROM pg_stat_replication WHERE sync_state = 'sync'", "b");
     }
 
+    async function resumePatroni(): Promise<void> {
+      const [allowPromotions, resume] = page.block("patronictl resume").split("\n").slice(-2);
+      await a.run(`${allowPromotions}\n${resume} --wait`.replaceAll("patronictl", patronictl));
+      assert.doesNotMatch(await a.run(`${patronictl} show-config`), /pre_promote/);
+    }
+
     async function checkMovedCluster(machines: readonly Machine[], acks: number): Promise<void> {
       await application.checkRows(machines);
       await waitForSelection(ports.north, c);
@@ -170,7 +176,7 @@ withMachines("setup --from-patroni", () => {
         await machine.run(startPatroni);
         await machine.waitForCommand(`curl -skf https://${machine.address}:8008/health`);
       }
-      await a.run(`${patronictl} resume --wait`);
+      await resumePatroni();
       await waitForPatroni([b, c]);
       await application.checkRows([a, b, c]);
     });
@@ -188,7 +194,7 @@ withMachines("setup --from-patroni", () => {
       await a.run(`cd $(dirname ${await a.sql("SHOW config_file")}); PGDATA=${pgdata}; ${undo}
         systemctl start patroni.service; ${startPatroni}`);
       await a.waitForCommand(`curl -skf https://${a.address}:8008/primary`);
-      await a.run(`${patronictl} resume --wait`);
+      await resumePatroni();
       await waitForPatroni([b, c]);
       const leftovers =
         "SELECT count(*) FROM pg_file_settings WHERE name ~ '^pg_replica' OR setting ~ 'pg_replica(_adopted|$)'";
@@ -239,6 +245,14 @@ withMachines("setup --from-patroni", () => {
 
       for (const step of ["waiting for node", "completing the move"]) await b.run(killedAt(join, step));
       await b.run(join);
+
+      // Once the leader key has expired, an operator tries to promote the remaining standby.
+      await c.waitForCommand(`! ${patronictl} list | grep Leader`);
+      await c.run(`${patronictl} failover --candidate c --force > /dev/null 2>&1 < /dev/null &`);
+      await c.waitForCommand("grep 'pre_promote script .* exited with 1' /var/log/patroni.log");
+      await c.waitForCommand(`! ${patronictl} list | grep Leader`);
+      assert.equal(await c.sql("SELECT pg_is_in_recovery()"), "t");
+
       await c.run(join);
       await checkMovedCluster([a, b, c], 1);
       await a.waitForCommand("pg_replica doctor --strict");

@@ -7,8 +7,9 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
-import { apiAccessOf, requireWriteAccess } from "../../../../src/cli/patroni/api.js";
+import { apiAccessOf } from "../../../../src/cli/patroni/api.js";
 import {
   type Cluster,
   describeCluster,
@@ -19,6 +20,7 @@ import {
 } from "../../../../src/cli/patroni/assess.js";
 import { inheritedVariables, readLocalConfig } from "../../../../src/cli/patroni/local-config.js";
 import { ownPatch, quorumPatch } from "../../../../src/cli/patroni/patches.js";
+import { readDynamicConfig, requireWriteAccess, vetoPromotions } from "../../../../src/cli/patroni/pause.js";
 import { patroniArguments } from "../../../../src/cli/patroni/process.js";
 import type { ServerFacts } from "../../../../src/cli/patroni/server-facts.js";
 import { Entry } from "../../../../src/cli/patroni/source.js";
@@ -183,8 +185,10 @@ test("the cluster configuration does not bring back a directory that only Patron
 });
 
 /** Answers a request that is not among `answers` with status 401. */
-async function serveApi(t: TestContext, answers: Record<string, object>) {
-  const server = createServer(({ method, url }, response) => {
+async function serveApi(t: TestContext, answers: Record<string, object>, patches: unknown[] = []) {
+  const server = createServer(async (request, response) => {
+    const { method, url } = request;
+    if (method === "PATCH") patches.push(await json(request));
     const answer = answers[`${method} ${url}`];
     response.writeHead(answer ? 200 : 401).end(JSON.stringify(answer));
   });
@@ -196,7 +200,21 @@ async function serveApi(t: TestContext, answers: Record<string, object>) {
 test("the plan is refused if Patroni would refuse the pause", async (t) => {
   await assert.rejects(requireWriteAccess(await serveApi(t, { "GET /patroni": {} })), /PATCH .* status 401/);
   await requireWriteAccess(await serveApi(t, { "GET /patroni": {}, "PATCH /config": {} }));
-  await requireWriteAccess(await serveApi(t, { "GET /patroni": { pause: true } }));
+});
+
+test("the veto of promotions keeps the operator's script, is set once, and is not converted", async (t) => {
+  for (const [own, vetoed] of [
+    [{}, "false pg_replica"],
+    [{ pre_promote: "/bin/fence --all" }, "false pg_replica /bin/fence --all"],
+  ] as const) {
+    const patches: unknown[] = [];
+    await vetoPromotions(await serveApi(t, { "GET /config": { postgresql: own }, "PATCH /config": {} }, patches));
+    const changed = { postgresql: { pre_promote: vetoed } };
+    assert.deepEqual(patches, [changed]);
+    const readOnly = await serveApi(t, { "GET /config": { ...changed, ttl: 30 } });
+    await vetoPromotions(readOnly);
+    assert.deepEqual(await readDynamicConfig(readOnly), { ttl: 30, postgresql: own });
+  }
 });
 
 test("a standby does not move while Patroni runs a primary, but need not wait for a moved one's key to expire", async (t) => {
