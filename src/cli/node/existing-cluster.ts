@@ -2,10 +2,12 @@
 import { connect } from "node:net";
 import { bracketed } from "../../control/diagnosis/view.js";
 import { describeError } from "../../control/errors.js";
+import { readSavedNode } from "../../postgres/prepare/saved-node.js";
 import type { Address } from "../../transport/addresses.js";
 import { errorCode } from "../../transport/errors.js";
 import type { CliCredentials } from "../client/credentials.js";
 import { CliError } from "../errors.js";
+import { shellCommand } from "../output/shell.js";
 import type { Peer } from "./peers.js";
 
 /** The reply of a node that has no data and is running `discover`. An agent never gives it. */
@@ -73,5 +75,16 @@ export function refuseSecondCluster(answers: readonly PeerAnswer[]): void {
       ? `node "${name}" at ${address} already belongs to a cluster`
       : `node "${name}" appears to belong to a cluster with other credentials: ${detail}`,
     `To replace a lost node, run "pg_replica join --from ${address}" with that cluster's credentials. To create a separate cluster, list only its own nodes in --peers.`,
+  );
+}
+
+/** Recognizes a lost disk even while all peers are down, by the file that the member has saved elsewhere. @throws CliError */
+export function refuseEmptiedMember(pgdata: string): void {
+  const saved = readSavedNode(pgdata);
+  if (saved === null || saved.addresses.length === 0) return;
+  throw new CliError(
+    "cluster-exists",
+    `"${pgdata}" belonged to node "${saved.name}" of a cluster that has other nodes at ${saved.addresses.join(", ")}`,
+    `Start those nodes and this node's service, which then clones the primary. To create a new, empty cluster instead, first run: ${shellCommand(["rm", saved.file])}`,
   );
 }

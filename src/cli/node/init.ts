@@ -20,7 +20,7 @@ import type { Terminal } from "../output/terminal.js";
 import { findBindir } from "./bindir.js";
 import { describeSecret, makeSecret, withOwnSecret } from "./cluster-secret.js";
 import { describeChoices } from "./database-choices.js";
-import { askPeers, refuseSecondCluster } from "./existing-cluster.js";
+import { askPeers, refuseEmptiedMember, refuseSecondCluster } from "./existing-cluster.js";
 import { initdbArguments, refuseInitdbOptions } from "./initdb-options.js";
 import {
   configOption,
@@ -86,6 +86,7 @@ export async function runInit(
   const role = planReplicationRole({ ...flags, auth });
   const rules = await hbaLines(node);
   await requireNoCluster(flags, credentials);
+  if (mayCreateCluster(flags)) refuseEmptiedMember(flags.pgdata);
   if (auth === "cert" && !(settings.ssl && settings.ssl_ca_file)) {
     terminal.note("warning: with --auth cert, no node can connect until you set ssl and ssl_ca_file");
   }
@@ -122,10 +123,14 @@ export async function runInit(
   terminal.print(nextSteps(flags, bindir));
 }
 
+/** Neither an existing member nor a node that may not bootstrap would create a cluster. */
+function mayCreateCluster(flags: NodeFlags): boolean {
+  if (existsSync(join(stateDirectory(flags), "meta"))) return false;
+  return parseBoolean(flags.set["pg_replica.bootstrap"] ?? "on") !== false;
+}
+
 async function requireNoCluster(flags: NodeFlags, credentials: CliCredentials): Promise<void> {
-  // Neither an existing member nor a node that may not bootstrap would create a cluster.
-  if (existsSync(join(stateDirectory(flags), "meta"))) return;
-  if (parseBoolean(flags.set["pg_replica.bootstrap"] ?? "on") === false) return;
+  if (!mayCreateCluster(flags)) return;
   refuseSecondCluster(await askPeers(parsePeers(flags.peers ?? ""), credentials, flags.nodeId));
 }
 

@@ -1,7 +1,7 @@
 // The first node loses its disk, and its original commands are run again.
 
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
+import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
@@ -22,6 +22,8 @@ const init = (cluster: DemoCluster) =>
 
 scenario("a first node that lost its disk cannot keep a second cluster running", async (cluster) => {
   const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
+  const savedFile = `${a.pgdata}.node`;
+  await waitFor("the saved node", () => existsSync(savedFile), 30_000);
   await a.wipe();
   const survivor = await cluster.waitForPrimary(["b", "c"]);
   await ask(cluster, survivor.name, "CREATE TABLE orders AS SELECT 1 AS id");
@@ -31,8 +33,13 @@ scenario("a first node that lost its disk cannot keep a second cluster running",
   assert.match(refused.err, /node "b" at .* already belongs to a cluster\nhint: .*pg_replica join --from/);
   assert.equal(existsSync(a.pgdata), false);
 
-  // While its peers are down, init cannot tell this from a first start.
   await Promise.all([b.killHost(), c.killHost()]);
+  const remembered = await init(cluster);
+  assert.equal(remembered.code, 2);
+  assert.match(remembered.err, /belonged to node "a" of a cluster .*\nhint: .* rm \S+\.node/);
+
+  // Without that file, init cannot tell this from a first start.
+  rmSync(savedFile);
   const second = await init(cluster);
   assert.equal(second.code, 0, second.err);
   a.startHost();
