@@ -7,6 +7,7 @@ import { drawAgentKnobs } from "../world/conditions/agent-knobs.js";
 import {
   drawBackups,
   drawGenerations,
+  drawInheritedAcks,
   drawIrrelevantFindings,
   drawLostAddress,
   drawOperations,
@@ -22,6 +23,9 @@ import { type ClusterKnobs, drawClusterKnobs } from "../world/conditions/knobs.j
 import type { StackOptions } from "./options.js";
 
 const never = Number.POSITIVE_INFINITY;
+
+/** Quorum rules block writes by design once the nodes that they need are gone for good. */
+const underQuorumRules = { diskFaults: false, membershipEveryMs: never, changesConfig: false, changesMode: false };
 
 /** Draws the cluster's knobs and adapts the world's to them. Values in `options` take precedence. */
 export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
@@ -48,8 +52,7 @@ export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
     ...(given === undefined && profile !== "" && drawLostAddress(seed) && lostAddresses(knobs.leaseMs)),
     profile,
     sites,
-    // The rules block writes by design once the nodes that they need are gone for good.
-    ...(sites && { diskFaults: false, membershipEveryMs: never, changesConfig: false, changesMode: false }),
+    ...(sites && underQuorumRules),
     // The model does not move slots along with a replaced or rolled-back data directory.
     ...(retention && {
       retention: true,
@@ -102,7 +105,12 @@ export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
     ...given,
     ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
   };
-  return { knobs, clusterKnobs };
+  // An inherited list begins the cluster's configuration, so no feature may have done that.
+  const { quorum, rotates, takesBackups } = clusterKnobs;
+  const mayInherit = given === undefined && quorum && sites === null && swaps === null && !rotates && !takesBackups;
+  const inheritedAcks = mayInherit ? drawInheritedAcks(seed, knobs.nodes - clusterKnobs.witnesses - 1) : 0;
+  if (inheritedAcks === 0) return { knobs, clusterKnobs };
+  return { knobs, clusterKnobs: { ...clusterKnobs, ...underQuorumRules, adoptsFirstNode: true, inheritedAcks } };
 }
 
 /** Most schedules of the agent stack have no feature, which keeps them fast. */

@@ -38,7 +38,7 @@ export function drawAgentKnobs(seed: number, leaseMs: number) {
     permitRollbackChance: random.pick([0, 0, 0.3]),
     /** Node 1 is an adopted database that starts outside recovery. */
     adoptsFirstNode: random.chance(0.1),
-    /** How many non-members its commits wait for. Not drawn, because the resulting strict rule can block writes. */
+    /** How many non-members its commits wait for. See `drawInheritedAcks`. */
     inheritedAcks: 0,
     nodeMaintenanceEveryMs: random.chance(0.2) ? leaseMs * random.between(0.3, 2) : Number.POSITIVE_INFINITY,
     crashRecoveryTimeoutMs: leaseMs * random.pick([0, 2, 10, 10, 10]),

@@ -34,6 +34,7 @@ const swapStream = 90;
 const absenceStream = 91;
 const backupStream = 100;
 const unloggedStream = 170;
+const inheritanceStream = 180;
 const never = Number.POSITIVE_INFINITY;
 const policies: readonly QuorumPolicy[] = [
   { second_site: "preferred" },
@@ -82,6 +83,12 @@ export function drawUpdates(seed: number): boolean {
 
 export function drawUnloggedRows(seed: number): boolean {
   return new Random(seed, unloggedStream).chance(0.1);
+}
+
+/** How many standbys the list of an adopted primary waits for, or 0 if there is none. Members must be able to replace them. */
+export function drawInheritedAcks(seed: number, standbys: number): number {
+  const random = new Random(seed, inheritanceStream);
+  return random.chance(0.1) ? Math.min(standbys, random.pick([1, 1, 2])) : 0;
 }
 
 export function drawGenerations(seed: number): boolean {
