@@ -61,8 +61,10 @@ import {
 } from "./operations.js";
 import { rollingUpgrade } from "./protocol.js";
 import {
+  acceptedLossDisablesSubscriptions,
   confirmingStandbyIsCopied,
   confirmingStandbyIsDown,
+  needlessAcceptanceKeepsSubscriptions,
   onlyLastPrimaryReports,
   restartWithOutdatedSet,
   standbyOutsideSet,
@@ -204,6 +206,8 @@ export const scenarios: readonly Scenario[] = [
   leaderChangeBeforeGrant,
   lateConfirmation,
   confirmingStandbyIsDown,
+  acceptedLossDisablesSubscriptions,
+  needlessAcceptanceKeepsSubscriptions,
   confirmingStandbyIsCopied,
   standbyOutsideSet,
   restartWithOutdatedSet,

@@ -1,4 +1,5 @@
 /** Quorum mode keeps every acknowledged commit although a standby lacks some. */
+import { tokensEqual } from "../../src/control/values/token.js";
 import { forceFailover } from "../faults/cluster/operator.js";
 import type { AgentHost } from "../world/agent/host.js";
 import type { Scenario, Script } from "./script.js";
@@ -14,6 +15,48 @@ export const confirmingStandbyIsDown: Scenario = {
     ahead.offUntilMs = never;
     ahead.killPostmaster();
     await expectNoSuccessor(script, primary);
+  },
+};
+
+export const acceptedLossDisablesSubscriptions: Scenario = {
+  name: "accepted-loss-disables-subscriptions",
+  text: "Subscriptions are disabled after an accepted loss, even if the first promotion fails before its marker.",
+  knobs: { quorum: true },
+  async run(script) {
+    const [primary, ahead] = await leaveOneBehind(script);
+    const behind = script.hosts.find((host) => host !== primary && host !== ahead) as AgentHost;
+    ahead.offUntilMs = never;
+    ahead.killPostmaster();
+    await expectNoSuccessor(script, primary);
+    script.agent(behind.id).command("failover", { allow_data_loss: true });
+    await script.beforeStep(behind.id, "marker");
+    script.expect(script.state.lossAcceptedAt !== undefined, "the loss to be recorded");
+    behind.killPostmaster();
+    await script.until("another election", () => script.state.phase.kind === "recruit", 20 * script.leaseMs);
+    script.agent(ahead.id).command("failover", { allow_data_loss: true });
+    await script.until("its marker", () => tokensEqual(behind.markerToken, script.state.current), 40 * script.leaseMs);
+    await script.sleep(script.leaseMs / 3);
+    // No standby can confirm the marker.
+    script.agent(behind.id).command("failover", { target: behind.config.nodeId, allow_data_loss: true });
+    await script.until("a primary", () => behind.mayWrite(), 10 * script.leaseMs);
+  },
+};
+
+export const needlessAcceptanceKeepsSubscriptions: Scenario = {
+  name: "needless-acceptance-keeps-subscriptions",
+  text: "An operator accepts a loss, but the standbys prove that there is none, so subscriptions continue.",
+  knobs: { quorum: true },
+  async run(script) {
+    await script.settledSet(3);
+    const [primary, standby] = await script.trio();
+    script.crashMachine(primary.id, 20 * script.leaseMs);
+    script.agent(standby.id).command("failover", { allow_data_loss: true });
+    await script.successorOf(primary);
+    script.expect(
+      script.state.history.some(({ text }) => text.includes("accepting the loss")),
+      "an accepted loss",
+    );
+    script.expect(script.state.lossAcceptedAt === undefined, "no loss to be recorded");
   },
 };
 

@@ -1,5 +1,6 @@
 /** The safety invariants of the failover protocol. It also passes events on to the checks of single features. */
 
+import { protocolOf } from "../../../src/control/consensus/protocol.js";
 import { hasSet } from "../../../src/control/durability/rules.js";
 import { longestLeaseMs } from "../../../src/control/failover/lease.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
@@ -27,6 +28,7 @@ import { OperationChecks } from "./operations.js";
 import { RetentionChecks } from "./retention.js";
 import { checkCopies } from "./sites.js";
 import { StreamChecks } from "./streams.js";
+import { SubscriptionChecks } from "./subscriptions.js";
 import { SwapChecks } from "./swaps.js";
 import { VoteChecks } from "./votes.js";
 import { WaitChecks } from "./waits.js";
@@ -65,6 +67,7 @@ export class Checker implements ClusterObserver {
   #planned: Token | null = null;
   readonly #pledged = new Map<NodeId, Token>();
   readonly #votes = new VoteChecks();
+  readonly #subscriptions = new SubscriptionChecks();
   readonly #lag: LagChecks;
   readonly #walLoss: WalLossChecks;
   #firstPrimary = 0;
@@ -180,6 +183,11 @@ export class Checker implements ClusterObserver {
     this.#pledged.set(server.id, token);
   }
 
+  disabledSubscriptions(server: Server): void {
+    this.#cluster.world.marks.count("subscriptionsDisabled");
+    this.#subscriptions.disabled(server);
+  }
+
   /** A rolled-back state directory loses its pledge. */
   rolledBack(id: NodeId): void {
     this.#pledged.delete(id);
@@ -248,6 +256,7 @@ export class Checker implements ClusterObserver {
       this.#cluster.marks.lostWithTwoFaults++;
       this.#promised = null;
     }
+    this.#subscriptions.opening(server, (write) => this.#walLoss.isExcused(write));
     this.#walLoss.opened();
     const last = this.#acknowledged;
     if (last === null || holds(server.branch, server.written, last.branch, last.at)) {
@@ -333,8 +342,11 @@ export class Checker implements ClusterObserver {
     } else if (was.inForce !== null && is.inForce === null) {
       if (command.type === "promote") this.#cluster.marks.acceptedLoss++;
       else this.#cluster.marks.promiseEnded++;
+      // A cluster that still has members of 0.9.0 cannot record the acceptance.
+      if (command.type === "promote" && protocolOf(before) >= 6) this.#subscriptions.waived(this.#promised);
       this.#promised = null;
     }
+    this.#subscriptions.committed(command, before, state);
     this.streams.committed(command, before);
     this.retention.committed(command, before, state);
   }

@@ -15,6 +15,8 @@ export interface ClusterObserver extends ServerObserver {
   /** A client reads from a primary with a live and open lease. */
   read(server: Server): void;
   settingList(server: Server, list: SyncList): void;
+  /** The server has disabled its subscriptions together with the marker that it has just written. */
+  disabledSubscriptions(server: Server): void;
   /** The server was told to stream from the primary of `token`. */
   pointed(server: Server, token: Token, primary: NodeId): void;
   /** The agent stops its server for a restart, a rewind or a copy. */

@@ -178,7 +178,7 @@ export function modelServer(
       await waitFor(() => listInForce(host), deadlineMs, "SYNC_LIST_NOT_PROVEN");
       return step("list is in force", () => host.inheritedList?.acks);
     },
-    async writeMarker({ token }) {
+    async writeMarker({ token, disablesSubscriptions }) {
       try {
         const at = await step("marker", () => {
           requireRecovery(false);
@@ -187,6 +187,7 @@ export function modelServer(
           if (compareTokens(host.markerToken ?? token, token) > 0)
             throw new ServerError("MARKER_OUTDATED", "newer marker");
           host.writeMarker(token);
+          if (disablesSubscriptions) cluster.observer.disabledSubscriptions(host);
           return host.written;
         });
         await waitFor(() => host.flushed >= at, writeTimeoutMs, "SERVER_DEADLINE");

@@ -5,8 +5,8 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
+import { disablesSubscriptions } from "../../control/failover/lineage/subscriptions.js";
 import type { PromotionWait } from "../../control/peers/gossip.js";
-import { followsForcedPromotion } from "../../control/standby-cluster/origin.js";
 import type { SyncList } from "../../control/state/durability.js";
 import type { CommandBody } from "../../control/state/entries.js";
 import { promotionOf } from "../../control/state/queries.js";
@@ -170,8 +170,8 @@ export class Promoter {
     const { server, selfName: node, config } = this.#options;
     const { markerKey } = config();
     if (!this.#stillHolds(token)) return false;
-    const disablesSubscriptions = followsForcedPromotion(this.#options.state(), parent);
-    const marker = { token, parent, node, markerKey, ...(disablesSubscriptions && { disablesSubscriptions }) };
+    const disables = disablesSubscriptions(this.#options.state(), parent);
+    const marker = { token, parent, node, markerKey, ...(disables && { disablesSubscriptions: true }) };
     return this.unlessBlocked(token, () => server.writeMarker(marker).then(() => true));
   }
 

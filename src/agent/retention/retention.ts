@@ -70,11 +70,11 @@ interface Parts {
   readonly room: RoomKeeper;
 }
 
-function partsOn(local: LocalSlots, options: RoomKeeperOptions, onSlotCreated: () => void): Parts {
+function partsOn(local: LocalSlots, options: RoomKeeperOptions, onAttemptEnded: () => void): Parts {
   const audit = new CatalogAudit(local);
   return {
     local,
-    declared: new DeclaredSlots(local, onSlotCreated),
+    declared: new DeclaredSlots(local, onAttemptEnded),
     archive: new ArchiveKeeper(local),
     audit,
     recorder: new SlotRecorder(local, audit),
@@ -266,7 +266,7 @@ export class Retention {
     const roomLsn = isHolder ? (room.isLow ? listing.lsn : "0/0") : room.floorLsn;
     const floorLsn = laterLsn(roomLsn, keepLimitLsn(listing));
     const findings = isHolder
-      ? [...(await recorder.record(listing, token, isUrgent)), ...declared.reconcile(listing)]
+      ? [...(await recorder.record(listing, token, isUrgent)), ...(await declared.reconcile(listing, token))]
       : await new SlotCopier(local, audit, listing).follow((slot) => whyNotRetained(slot, listing, room));
     this.#staleSinceMs = null;
     const archiveFindings = await archive.round(listing, token, floorLsn);

@@ -1,7 +1,8 @@
 /** Finds the other members that still respond, before force-quorum turns one node into a new cluster. */
 import { resolve } from "node:path";
 import { splitAddress } from "../../control/diagnosis/view.js";
-import { isCompeting, mayLackAcknowledged } from "../../control/membership/force-quorum.js";
+import { disabledSubscriptionsText } from "../../control/failover/lineage/subscriptions.js";
+import { isCompeting, mayLackAcknowledged, mayLoseCommits } from "../../control/membership/force-quorum.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { Member } from "../../control/state/member.js";
 import { majorityOf, nodeName } from "../../control/state/queries.js";
@@ -111,6 +112,7 @@ export function describeLosses(
       `Quorum mode was on: commits were acknowledged once ${acks + 1} of ${members.length} nodes had them. Some may be on ${names.join(", ")} only.`,
     );
   }
+  if (mayLoseCommits(state, own.id)) lines.push(disabledSubscriptionsText);
   const least = compareLsn(minRecoveryPoint, checkpointLsn) > 0 ? minRecoveryPoint : checkpointLsn;
   for (const { member, view } of survivors) {
     if (member.kind === "witness") continue;

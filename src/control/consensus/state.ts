@@ -373,6 +373,7 @@ function promote(state: ControlState, command: CommandOf<"promote">, place: Plac
     ...rewindArchive(state, command),
     phase: { kind: "promoted", holder: node },
     durability,
+    ...(command.mayLoseCommits && { lossAcceptedAt: token }),
     // Cancel any pending removal of this node, because the primary cannot be removed. The operator must repeat the
     // request after the next switchover.
     leaving: state.leaving.filter((id) => id !== node),

@@ -355,10 +355,11 @@ function promoteBest(input: LeaderInput): LeaderAction | null {
   if (input.raft.applied < input.raft.lastIndex) return wait("waiting until everything in the log is applied");
   const { member, report } = election.best;
   const { token: parent, lsn } = report;
-  const { text, loss } = election;
+  const { text, loss, mayLoseCommits } = election;
   const set = setForPromotion(input, member);
   const told = {
     ...(loss && { loss }),
+    ...(mayLoseCommits && { mayLoseCommits }),
     ...(set && { set }),
     ...(isInterim(input, phase, member) && { interim: true }),
   };

@@ -8,9 +8,10 @@ import { neededPositions, withoutSet } from "../durability/rules.js";
 import { ControlError } from "../errors.js";
 import { stateFeatures } from "../features.js";
 import { abandonOperation } from "../operations/apply.js";
+import { declaredLogicalSlots } from "../retention/slot-rules.js";
 import type { ControlState } from "../state/control-state.js";
 import { memberById } from "../state/queries.js";
-import { withoutLogicalSlots } from "../state/retention.js";
+import { noSlots, withoutLogicalSlots } from "../state/retention.js";
 import { withMaintenanceOf } from "./maintenance.js";
 
 export interface ForcedQuorum {
@@ -38,6 +39,7 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
   const text =
     `An operator ran force-quorum on node ${own.name}, which replaced cluster ${state.clusterId} with a new one. ` +
     `Commits that only the other nodes (${gone.join(", ")}) had are lost.`;
+  const declared = declaredLogicalSlots(state);
   // Drop the restart permit, because the lost majority may have committed a claim that this node has not seen.
   const {
     restartPermit: _,
@@ -59,13 +61,20 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
     ...(state.joinTokens && { joinTokens: state.joinTokens.map((token) => ({ ...token, revoked: true })) }),
     // Forget the recorded logical slots. This node's log may be older than its data, from which their catalog rows may
     // be gone.
-    ...(state.slots && { slots: withoutLogicalSlots(state.slots) }),
+    ...((state.slots || declared.length > 0) && { slots: withoutLogicalSlots(state.slots ?? noSlots, declared) }),
+    // The new cluster's first token is in a later term.
+    ...(state.current && mayLoseCommits(state, selfId) && { lossAcceptedAt: { term: state.current.term, index } }),
     superseded: [...state.superseded, state.clusterId],
     // End the quorum guarantee, because no standby is left to uphold it. Quorum mode, if requested, resumes as nodes
     // join.
     durability: withoutSet(state.durability),
     history: [...state.history, { index, atMs, kind: "forceQuorum", token: null, node: own.name, text }],
   };
+}
+
+/** True even for the last primary that this node knows of, because the lost majority may have replaced it. */
+export function mayLoseCommits({ members }: ControlState, selfId: NodeId): boolean {
+  return members.some(({ id, kind }) => kind === "data" && id !== selfId);
 }
 
 /** Identifies a cluster. A field is null if the node has no cluster or no data yet. */

@@ -1,5 +1,6 @@
 /** Which slots are carried to the next primary, and in what state. */
 
+import type { ControlState } from "../state/control-state.js";
 import { type LogicalState, maxSnapshotLength, type RecordedSlot, type SlotState } from "../state/retention.js";
 import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
@@ -35,6 +36,10 @@ export function isMemberSlot(name: string): boolean {
  */
 export function isUserSlot(name: string): boolean {
   return !/^pg_replica_|^pg_\d+_sync_\d+_\d+$|^pg_conflict_detection$/.test(name);
+}
+
+export function declaredLogicalSlots({ config }: ControlState): string[] {
+  return Object.entries(config?.document.slots ?? {}).flatMap(([name, { type }]) => (type === "logical" ? name : []));
 }
 
 export function slotNamed<T extends SlotState>(slots: readonly T[], name: string): T | undefined {

@@ -116,6 +116,8 @@ export const coreStateSchema = s.object({
   leaving: v.optional(s.list(s.nodeId), []),
   /** IDs of the clusters that this one replaced through force-quorum. Their nodes must stop. */
   superseded: v.optional(s.list(s.name), []),
+  /** When an operator last accepted that commits may be lost. Data with only older markers may lack them. */
+  lossAcceptedAt: s.optional(s.token),
   /** Absent until the cluster configuration is first changed. */
   config: s.optional(clusterConfigSchema),
   /** Absent until the first one is created. */

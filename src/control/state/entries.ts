@@ -86,6 +86,8 @@ export const coreEntries = {
     set: s.optional(syncSetSchema),
     /** See `Promotion.interim`. */
     interim: s.optional(v.boolean()),
+    /** An operator has accepted a loss, and nothing proves that the node has every commit. Sent from protocol 6 on. */
+    mayLoseCommits: s.optional(v.boolean()),
     text: s.text,
   },
   grant: { token: s.token },

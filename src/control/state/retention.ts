@@ -50,7 +50,7 @@ export const slotRecordSchema = s.object({
   slots: s.list(recordedSlotSchema),
   /** The failover slots that PostgreSQL 17 and later synchronize by themselves. */
   native: s.list(slotName),
-  /** Declared logical slots that have existed, and are not carried. Creating them again would hide the gap from their consumers. */
+  /** Declared logical slots that may have existed, and are not carried. Creating them again would hide the gap from their consumers. */
   lost: s.list(slotName),
   /** True if no recorded slot can have lost catalog rows. Otherwise, each node searches the WAL for their removal. */
   isChecked: s.optional(v.boolean()),
@@ -79,11 +79,12 @@ export function sameRecord(a: SlotRecord, b: SlotRecord): boolean {
   return JSON.stringify(s.parse(slotRecordSchema, a)) === JSON.stringify(s.parse(slotRecordSchema, b));
 }
 
-export function withoutLogicalSlots(record: SlotRecord): SlotRecord {
+/** @param declared the declared logical slots, which count as lost even if the record does not know them */
+export function withoutLogicalSlots(record: SlotRecord, declared: readonly string[]): SlotRecord {
   const names = record.slots.flatMap(({ name, logical }) => (logical === undefined ? [] : [name]));
   return {
     ...record,
     slots: record.slots.filter(({ name }) => !names.includes(name)),
-    lost: [...record.lost, ...names],
+    lost: [...new Set([...record.lost, ...names, ...declared])],
   };
 }

@@ -77,7 +77,7 @@ function checkSubscriptions({ inRecovery, disabledSubscriptions }: ResourceUse):
   return disabledSubscriptions.map((name) => {
     const problem = `subscription "${name}" is disabled, so its slot retains WAL on the publisher`;
     const fix =
-      "If a restore or a forced promotion disabled it, it may lack rows: drop it, empty its tables and create it again. Otherwise run ALTER SUBSCRIPTION ... ENABLE.";
+      "If a restore or an accepted loss of data disabled it, it may lack rows: drop it, empty its tables and create it again. Otherwise run ALTER SUBSCRIPTION ... ENABLE.";
     return warning("subscriptions", name, problem, fix);
   });
 }

@@ -15,7 +15,7 @@ export interface Marker {
   readonly token: Token;
   readonly parent: Token | null;
   readonly node: string;
-  /** True if the database may lack commits that another cluster has confirmed to its publishers. */
+  /** True if the database may lack commits that its subscriptions have confirmed to their publishers. */
   readonly disablesSubscriptions?: boolean;
 }
 

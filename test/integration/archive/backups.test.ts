@@ -126,6 +126,10 @@ scenario(
 scenario("declared slots appear on every node", async (cluster) => {
   const { primary } = await roles(cluster);
   const cdc = ["type=logical", "database=postgres", "plugin=test_decoding"].map((field) => `slots.cdc.${field}`);
+  // The first attempt fails, which must not count as a loss of the slot.
+  const log = await watchLog(cluster, primary);
+  await succeed(cluster, primary, "config", "set", ...cdc.slice(0, 2), "slots.cdc.plugin=missing", "--yes");
+  await waitFor("the attempt to fail", async () => /"cdc" could not be created/.test(await log()), deadlineMs);
   await succeed(cluster, primary, "config", "set", "slots.barman.type=physical", ...cdc, "--yes");
   await waitForCopies(cluster, ["barman", "cdc"]);
   for (const n of [8, 9]) await writeSegment(cluster, primary, names(cluster), n);

@@ -14,8 +14,9 @@ import { bundled } from "../../harness/bundled.js";
 import { account, own } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
-import { expectIdentical, expectOneWriterAtATime, expectRows, names, standing } from "../../support/checks.js";
+import { ask, expectIdentical, expectOneWriterAtATime, expectRows, names, standing } from "../../support/checks.js";
 import { command } from "../../support/commands.js";
+import { waitUntilTrue } from "../../support/slots.js";
 
 const { underLoad } = useCluster();
 
@@ -100,6 +101,10 @@ underLoad(
     const [survivor, other] = names(cluster).filter((name) => name !== before.primary) as [string, string];
     const node = cluster.node(survivor);
 
+    const subscribe = "CREATE SUBSCRIPTION inbound CONNECTION 'host=/nonexistent' PUBLICATION p WITH (connect = false)";
+    for (const sql of [subscribe, "ALTER SUBSCRIPTION inbound ENABLE"]) await ask(cluster, before.primary, sql);
+    await waitUntilTrue(cluster, survivor, "EXISTS (SELECT FROM pg_subscription WHERE subenabled)");
+
     const running = await forceQuorum(cluster, survivor, "--yes");
     assert.equal(running.code, 2, running.text);
     assert.match(running.text, /a server is running in .*\nhint: Stop the server and its service/);
@@ -154,6 +159,10 @@ underLoad(
       [survivor],
     );
     assert.equal(view.history.filter(({ kind }) => kind === "forceQuorum").length, 1);
+    assert.match(dry.text, /Any subscriptions are disabled/);
+    assert.deepEqual(await ask(cluster, survivor, "SELECT subenabled FROM pg_subscription"), [{ subenabled: false }]);
+    for (const sql of ["ALTER SUBSCRIPTION inbound SET (slot_name = NONE)", "DROP SUBSCRIPTION inbound"])
+      await ask(cluster, survivor, sql);
 
     // Seen from another survivor: there is a successor, and a second one would be a second primary.
     const second = await forceQuorumIn(cluster, scratchCopy(cluster, cluster.node(other).pgdata), "--yes");

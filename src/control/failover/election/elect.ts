@@ -6,17 +6,24 @@
 import type { Loss, Recruit } from "../../state/promotion.js";
 import { memberById } from "../../state/queries.js";
 import type { LeaderInput } from "../decisions.js";
+import { disabledSubscriptionsText } from "../lineage/subscriptions.js";
 import { admit } from "./admit.js";
 import { type Ballot, ballotOf } from "./ballot.js";
 import { choose } from "./choose.js";
 import { type Candidate, comparePoints } from "./evidence.js";
-import { lagOf, lossBy } from "./loss.js";
+import { lagOf, lossBy, risksCommits } from "./loss.js";
 import { judgeCrash } from "./wait-for-commits.js";
 import { whyReportsAreAwaited } from "./wait-for-reports.js";
 import { whyShutdownIsAwaited, whyTargetIsAwaited } from "./wait-for-target.js";
 
 export type Election =
-  | { readonly ready: true; readonly best: Candidate; readonly text: string; readonly loss: Loss | undefined }
+  | {
+      readonly ready: true;
+      readonly best: Candidate;
+      readonly text: string;
+      readonly loss: Loss | undefined;
+      readonly mayLoseCommits: boolean;
+    }
   /** `isOverLagLimit` is set if only the last primary or an operator is likely to end the wait. */
   | { readonly ready: false; readonly why: string; readonly isOverLagLimit?: true };
 
@@ -44,12 +51,15 @@ export function elect(input: LeaderInput, recruit: Recruit): Election {
   if (lag.tooFar && !recruit.allowDataLoss)
     return { ready: false, why: `the best node, ${chosen.member.name}, ${lag.text}`, isOverLagLimit: true };
 
+  // A member of 0.9.0 could not decode the flag.
+  const mayLoseCommits = (input.state.protocol ?? 0) >= 6 && risksCommits(input, recruit, ballot, chosen);
   const text = describeChoice(input, recruit, ballot, chosen, [
     lag.text && `It ${lag.text}.`,
     choice.remark,
     crash.remark,
+    mayLoseCommits ? disabledSubscriptionsText : "",
   ]);
-  return { ready: true, best: chosen, text, loss: lossBy(input, recruit, admitted, chosen) };
+  return { ready: true, best: chosen, text, loss: lossBy(input, recruit, admitted, chosen), mayLoseCommits };
 }
 
 function whyTooLittleIsKnown({ shortfall, isWaived, eligible }: Ballot): string | null {

@@ -9,8 +9,9 @@ import { estimateLoss, nothingLost } from "../lineage/loss.js";
 import { dataVoters } from "../presence.js";
 import { whyLagIsUnproven } from "../sightings.js";
 import { lastCommitOf } from "../wal-handover.js";
+import type { Ballot } from "./ballot.js";
 import { type Admitted, type Candidate, candidatesAmong, hasAllWal } from "./evidence.js";
-import { hasEveryCommit, vouches } from "./suffice.js";
+import { hasEveryCommit, shortfall, vouches } from "./suffice.js";
 
 /**
  * Judges `chosen` by the lag limit, which an unknown lag exceeds. It does not apply under the quorum guarantee or to a node that
@@ -48,6 +49,14 @@ export function lossBy(input: LeaderInput, recruit: Recruit, admitted: Admitted,
   const end = knownEnd(input, recruit, admitted);
   const estimate = estimateLoss(end.lsn, sharedUpTo(input.state, end, chosen.report));
   return hasEveryCommit(admitted, chosen) ? { ...estimate, transactions } : estimate;
+}
+
+/** Whether an operator's acceptance of loss may really cost commits. It does not if the election would have kept them anyway. */
+export function risksCommits({ state }: LeaderInput, recruit: Recruit, ballot: Ballot, chosen: Candidate): boolean {
+  const { admitted, requirement } = ballot;
+  if (!recruit.allowDataLoss || admitted.lastPrimary === null) return false;
+  if (hasEveryCommit(admitted, chosen) || hasAllWal(admitted, chosen)) return false;
+  return state.durability.inForce === null || shortfall(admitted, requirement, chosen) > 0;
 }
 
 /** How far the last primary is known to have written at least. It may have written more. */

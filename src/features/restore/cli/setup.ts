@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import { findAgent } from "../../../cli/client/agent-client.js";
 import { CliError, describeError, OutdatedTargetError } from "../../../cli/errors.js";
 import { ProgressBar } from "../../../cli/output/progress.js";
+import { shellCommand } from "../../../cli/output/shell.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { commands, turnOffCommands } from "../../../cli/setup/detach-copy.js";
 import type { SetupFlags } from "../../../cli/setup/flags.js";
@@ -192,9 +193,21 @@ async function forgetOldCluster(copy: RestoredCopy): Promise<void> {
   await copy.query(`DELETE FROM ${parkingPlace}`);
 }
 
+/** Leaves out the declared logical slots. A new slot would hide from its consumer the changes that it had not read. */
+export function withoutLogicalSlots(document: ConfigDocument, terminal: Terminal): ConfigDocument {
+  const lost = Object.entries(document.slots ?? {}).flatMap(([name, slot]) => {
+    if (slot.type !== "logical") return [];
+    const assignments = Object.entries(slot).map(([key, value]) => `slots.${name}.${key}=${value}`);
+    const command = shellCommand(["pg_replica", "config", "set", ...assignments]);
+    terminal.note(`warning: replication slot "${name}" is lost; resynchronize its consumer, and run: ${command}`);
+    return [[name, null]];
+  });
+  return lost.length === 0 ? document : patchDocument(document, { slots: Object.fromEntries(lost) });
+}
+
 /** One node cannot satisfy rules about standbys and sites. */
 function newDocument(stored: unknown, request: RestoreRequest, major: number, terminal: Terminal): ConfigDocument {
-  const { quorum, sites, ...document } = parseDocument(stored);
+  const { quorum, sites, ...document } = withoutLogicalSlots(parseDocument(stored), terminal);
   for (const [section, rules] of Object.entries({ quorum, sites })) {
     const assignments = Object.entries(rules ?? {}).map(([name, value]) => `${section}.${name}=${value}`);
     if (assignments.length > 0)

@@ -13,7 +13,7 @@ import { turnOffCommands } from "../../../../src/cli/setup/detach-copy.js";
 import { obsoleteLists } from "../../../../src/cli/setup/revocation.js";
 import { emptyLocalIni } from "../../../../src/features/proxy/cli/directory/files.js";
 import { choosePoolers, deleteProxyFiles } from "../../../../src/features/proxy/cli/leaving.js";
-import { forgetNodeSettings } from "../../../../src/features/restore/cli/setup.js";
+import { forgetNodeSettings, withoutLogicalSlots } from "../../../../src/features/restore/cli/setup.js";
 import { dormantRules } from "../../../../src/postgres/config/dormant-rules.js";
 import { readStartSettings } from "../../../../src/postgres/config/start-settings.js";
 import { createAuthority, createRequest, generateKey, issueCertificate } from "../../../../src/transport/pki.js";
@@ -149,6 +149,15 @@ test("only the files of setup are deleted from its directory, which goes if that
   assert.equal(existsSync(directory), false);
 });
 
+test("the variables from Patroni's unit are kept, unless there are none", (t) => {
+  const { pgdata } = createNode(t, {
+    "some/patroni.env": 'WALG_S3_PREFIX="s3://wal"\n',
+    "none/patroni.env": "# None\n",
+  });
+  for (const name of ["some", "none"]) deleteSetupFiles(false, join(pgdata, name));
+  assert.deepEqual(readdirSync(pgdata, { recursive: true }), ["some", "some/patroni.env"]);
+});
+
 test("a witness that setup did not create cannot leave, and neither can a node whose volume is missing", (t) => {
   const { pgdata } = createNode(t, {});
   assert.throws(() => requireLeavable({ pgdata, isWitness: true }, false), /not created by setup/);
@@ -218,3 +227,12 @@ for (const [what, main, automatic, expected] of cronCases) {
     assert.equal((await read()).get("cron.launch_active_jobs"), expected);
   });
 }
+
+test("a cluster that is restored from a backup declares no logical slot until the operator does", () => {
+  const backup = { type: "physical" } as const;
+  const slots = { backup, feed: { type: "logical", database: "app", plugin: "pgoutput" } } as const;
+  const notes: string[] = [];
+  const terminal = { ...fakeTerminal(), note: (text: string) => void notes.push(text) };
+  assert.deepEqual(withoutLogicalSlots({ slots }, terminal), { slots: { backup } });
+  assert.match(notes.join(), /config set slots.feed.type=logical slots.feed.database=app slots.feed.plugin=pgoutput$/);
+});

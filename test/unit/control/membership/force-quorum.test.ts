@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
+import { disablesSubscriptions } from "../../../../src/control/failover/lineage/subscriptions.js";
 import {
   type ClusterIdentity,
   forceQuorum,
@@ -105,4 +106,17 @@ test("only another cluster of the same database competes, unless it has been sup
   for (const change of [{}, { clusterId: "old" }, { clusterId: null }, { clusterId: "other", systemIdentifier: "8" }]) {
     assert.equal(competes(change), false, JSON.stringify(change));
   }
+});
+
+test("only the first primary after force-quorum disables the subscriptions, and not if it was the only data node", () => {
+  const { state } = quorumCluster();
+  const forced = forceQuorum(state, options);
+  const later = { term: (state.current?.term ?? 0) + 1, index: options.index + 1 };
+  assert.equal(disablesSubscriptions(state, state.current), false);
+  assert.equal(disablesSubscriptions(forced, state.current), true);
+  assert.equal(disablesSubscriptions(forced, later), false);
+  const generation = { number: 2, token: later, operation: 1, holders: [1], endLsn: "0/500" };
+  assert.equal(disablesSubscriptions({ ...forced, generation }, null), false);
+  const alone = { ...state, members: state.members.filter(({ id }) => id === options.selfId) };
+  assert.equal(disablesSubscriptions(forceQuorum(alone, options), state.current), false);
 });
