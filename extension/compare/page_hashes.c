@@ -11,6 +11,9 @@
  *   SELECT set_config('pg_replica.page_hashes', 'digests OID FROM TO [FROM TO]...', true)
  *
  * "digests" answers with one hash for each range of pages, and "pages" with the details of each page.
+ *
+ * "batch;OID,FROM,TO[,FROM,TO]...[;OID,...]..." answers with a list of digests for the first of several relations. It has no
+ * spaces, so that the library of release 0.9.0 answers with an empty string instead of an error.
  */
 #include "postgres.h"
 
@@ -31,6 +34,7 @@
 #include "utils/rel.h"
 #include "utils/resowner.h"
 #include "utils/syscache.h"
+#include "utils/timestamp.h"
 
 #include "base/json_writer.h"
 #include "compare/heap_pages.h"
@@ -42,6 +46,15 @@
 #else
 #define IN_COMMIT
 #endif
+
+#if PG_VERSION_NUM >= 160000
+#define FILE_NUMBER(relation) ((relation)->rd_locator.relNumber)
+#else
+#define FILE_NUMBER(relation) ((relation)->rd_node.relNode)
+#endif
+
+/* A batch begins no further relation after this time. */
+#define BATCH_MS 250
 
 static char *request = NULL;
 
@@ -236,10 +249,11 @@ is_comparable(Relation relation)
 	return relation->rd_rel->relkind == RELKIND_SEQUENCE || is_heap(relation);
 }
 
+/* Steps over a separator and the number that follows it. */
 static uint32
 next_number(char **rest)
 {
-	char	   *start = *rest;
+	char	   *start = *rest + (**rest != '\0');
 	unsigned long number = strtoul(start, rest, 10);
 
 	if (*rest == start || number > PG_UINT32_MAX)
@@ -247,45 +261,70 @@ next_number(char **rest)
 	return number;
 }
 
-/* Answers null if the relation does not exist. Its lock lasts until the end of the transaction. */
-static const char *
-answer_request(void)
+/* Answers the part of the request that concerns one relation, with null if that does not exist. */
+static void
+append_relation(StringInfo json, char **rest, bool wants_digests, LOCKMODE lock_to_release)
 {
-	bool		wants_digests = strncmp(request, "digests ", strlen("digests ")) == 0;
-	char	   *rest = strchr(request, ' ');
-	Relation	relation;
+	Relation	relation = try_relation_open(next_number(rest), AccessShareLock);
 	BlockNumber size;
-	StringInfoData json;
 
-	if (rest == NULL || !IsTransactionState() || !OidIsValid(MyDatabaseId) || !superuser())
-		return "";
-	relation = try_relation_open(next_number(&rest), AccessShareLock);
-	if (relation == NULL)
-		return "null";
-	if (!is_comparable(relation))
+	if (relation == NULL || !is_comparable(relation))
 	{
-		relation_close(relation, NoLock);
-		return "null";
+		if (relation != NULL)
+			relation_close(relation, lock_to_release);
+		json_begin_field(json, NULL);
+		appendStringInfoString(json, "null");
+		*rest += strcspn(*rest, ";");
+		return;
 	}
 	if (!wants_digests)
 		await_commits();
 	size = RelationGetNumberOfBlocksInFork(relation, MAIN_FORKNUM);
-	initStringInfo(&json);
-	json_open(&json, NULL, '{');
-	json_append_number(&json, "size", size);
-	json_open(&json, wants_digests ? "digests" : "pages", '[');
-	while (*rest != '\0')
+	json_open(json, NULL, '{');
+	json_append_number(json, "size", size);
+	json_append_text(json, "file", psprintf("%u", FILE_NUMBER(relation)));
+	json_open(json, wants_digests ? "digests" : "pages", '[');
+	while (**rest != '\0' && **rest != ';')
 	{
-		BlockNumber from = next_number(&rest);
-		BlockNumber to = next_number(&rest);
+		BlockNumber from = next_number(rest);
+		BlockNumber to = next_number(rest);
 
 		if (wants_digests)
-			append_digest(&json, relation, from, to, size);
+			append_digest(json, relation, from, to, size);
 		else
-			append_pages(&json, relation, from, to, size);
+			append_pages(json, relation, from, to, size);
 	}
-	appendStringInfoString(&json, "]}");
-	relation_close(relation, NoLock);
+	appendStringInfoString(json, "]}");
+	relation_close(relation, lock_to_release);
+}
+
+/* Each lock is released before the next is taken, so a batch can neither fill the lock table nor be part of a deadlock. */
+static void
+append_batch(StringInfo json, char *rest)
+{
+	TimestampTz start = GetCurrentTimestamp();
+
+	json_open(json, NULL, '[');
+	do
+		append_relation(json, &rest, true, AccessShareLock);
+	while (*rest != '\0' && !TimestampDifferenceExceeds(start, GetCurrentTimestamp(), BATCH_MS));
+	appendStringInfoChar(json, ']');
+}
+
+/* The lock of a single relation lasts until the end of the transaction. */
+static const char *
+answer_request(void)
+{
+	char	   *rest = strpbrk(request, " ;");
+	StringInfoData json;
+
+	if (rest == NULL || !IsTransactionState() || !OidIsValid(MyDatabaseId) || !superuser())
+		return "";
+	initStringInfo(&json);
+	if (*rest == ';')
+		append_batch(&json, rest);
+	else
+		append_relation(&json, &rest, strncmp(request, "digests ", strlen("digests ")) == 0, NoLock);
 	return json.data;
 }
 

@@ -155,6 +155,35 @@ onOneVersion(scenario)("a lagging standby and a locked table are listed, and are
   }
 });
 
+onOneVersion(scenario)("a wait for one of many small tables holds no lock on the others", async () => {
+  const creations = Array.from({ length: 40 }, (_, at) => `CREATE TABLE t${at} AS SELECT 1;`);
+  await sql("a", "CREATE DATABASE tenants");
+  await sql(
+    "a",
+    `${creations.join("")} CREATE TABLE whole () ; ${creations.map((_, at) => `ALTER TABLE t${at} INHERIT whole;`).join("")}`,
+    "tenants",
+  );
+  const heldSql = `
+    SELECT array_agg(relname || ' ' || granted) AS locks FROM pg_locks JOIN pg_class c ON c.oid = relation AND c.oid >= 16384
+     WHERE pid IN (SELECT pid FROM pg_locks WHERE NOT granted)`;
+  const report = await inSession("a", "tenants", async (client) => {
+    await client.query("BEGIN; LOCK t20");
+    const compared = compare("a", "-d", "tenants", "-t", "whole");
+    let locks: string[] | null = null;
+    const isWaiting = async () => {
+      ({ locks } = (await client.query(heldSql)).rows[0]);
+      return locks !== null;
+    };
+    await waitFor("the comparison to wait", isWaiting, 30_000, 10);
+    assert.deepEqual(locks, ["t20 false"]);
+    await client.query("COMMIT");
+    return compared;
+  });
+  await sql("a", "DROP DATABASE tenants");
+  assertEqual(report, ["b", "c"]);
+  assert.equal(report.tables, 41);
+});
+
 scenario("a session that has rebuilt its cache of the catalogs reads them all", async () => {
   await sql("a", "CREATE DATABASE uncached");
   // No session can then read or write that cache, which a VACUUM of the catalogs only deletes for a moment.

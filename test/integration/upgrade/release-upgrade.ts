@@ -10,7 +10,7 @@ import { own, temporaryDirectory } from "../../harness/installation.js";
 import { type Scenarios, useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
-import { pgReplica } from "../../support/commands.js";
+import { collect, pgReplica } from "../../support/commands.js";
 import { Load } from "../../support/load.js";
 import { waitForQuorumSet } from "../../support/quorum.js";
 import { tag } from "../../support/settings.js";
@@ -93,6 +93,17 @@ export function testUpgradeFrom(previous: Release): Scenarios {
   scenario("an old agent forwards commands to a new one", async (cluster) => {
     const { code, err } = await pgReplica(cluster, "a", "reload", "b");
     assert.equal(code, 0, err);
+  });
+
+  scenario("either release compares old nodes, new nodes and a new agent with the old library", async (cluster) => {
+    await cluster.waitForHealthy(deadlineMs);
+    for (const node of ["a", "b"]) {
+      const command = ["compare", "--database", "template1", "--socket", cluster.node(node).socketPath];
+      const host = { address: "127.0.0.1", bindir: installation(node).bindir };
+      const { code, out, err } = await collect(cluster.spawn(command, "pipe", host));
+      assert.equal(code, 0, `${out}\n${err}`);
+      assert.match(out, /No difference on a, b\.$/);
+    }
   });
 
   scenario("a rolling restart begun on an old agent completes the upgrade", async (cluster) => {

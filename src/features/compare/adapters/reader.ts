@@ -16,14 +16,15 @@ import type {
   Result,
 } from "../state/reads.js";
 import { codeOf, isFault, isFaultOfRead } from "./faults.js";
-import { databasesSql, pagesSql, relationsSql } from "./queries.js";
+import { batchSql, databasesSql, pagesSql, relationsSql } from "./queries.js";
 import type { Session, Sessions } from "./sessions.js";
 
 type InDatabase = Exclude<Request, { kind: "databases" }>;
-type WithBytes<T, Name extends keyof T> = Omit<T, Name> & Readonly<Record<Name, Buffer>>;
 
 /** No further relation is begun after this time. */
 const requestMs = 1500;
+/** Up to this size, a statement of its own would be a notable part of the cost of a read. */
+const smallPages = 128;
 const maxMessageLength = 300;
 const lockTimeout = "55P03";
 const statementTimeout = "57014";
@@ -67,7 +68,7 @@ async function readAgain(sessions: Sessions, request: InDatabase, failure: Failu
 }
 
 async function listDatabases(sessions: Sessions): Promise<ListedDatabase[]> {
-  type Row = WithBytes<Omit<ListedDatabase, "nameInHex">, "name">;
+  type Row = Omit<ListedDatabase, "name" | "nameInHex"> & { name: Buffer };
   const { rows } = await sessions.openAny(({ client }) => client.query<Row>(databasesSql));
   return rows.map((row) => ({ ...row, name: textOf(row.name), nameInHex: row.name.toString("hex") }));
 }
@@ -82,16 +83,13 @@ function readIn(sessions: Sessions, nameInHex: string, request: InDatabase): Pro
 }
 
 async function listRelations(client: pg.Client, afterOid: number): Promise<Relation[]> {
-  type Row = WithBytes<Relation, "schema" | "name" | "qualifiedName">;
-  const list = (converts: boolean) => client.query<Row>(relationsSql, [afterOid, converts]);
+  const ask = (converts: boolean) => oneRow<{ list: Buffer }>(client, relationsSql, [afterOid, converts]);
   // Not every name has an equivalent in UTF-8.
-  const { rows } = await list(true).catch((error: unknown) => (isFault(error) ? list(false) : Promise.reject(error)));
-  return rows.map((row) => ({
-    ...row,
-    schema: textOf(row.schema),
-    name: textOf(row.name),
-    qualifiedName: textOf(row.qualifiedName),
-  }));
+  const { list } = await ask(true).catch((error: unknown) => (isFault(error) ? ask(false) : Promise.reject(error)));
+  if (isUtf8(list)) return JSON.parse(list.toString());
+  return JSON.parse(list.toString("latin1"), (_, value) =>
+    typeof value === "string" ? textOf(Buffer.from(value, "latin1")) : value,
+  );
 }
 
 function textOf(name: Buffer): string {
@@ -102,21 +100,57 @@ function textOf(name: Buffer): string {
 async function readRelations(client: pg.Client, kind: "digests" | "pages", relations: readonly RelationRead[]) {
   const deadlineMs = performance.now() + requestMs;
   const outcomes: Outcome[] = [];
-  for (const { oid, ranges } of relations) {
+  let mayBatch = kind === "digests";
+  while (outcomes.length < relations.length) {
+    const rest = relations.slice(outcomes.length);
     try {
-      const request = [kind, oid, ...ranges.flat()].join(" ");
-      const { answer, file } = await oneRow<{ answer: string; file: string }>(client, pagesSql, [request, oid]);
-      const contents = JSON.parse(answer) as Partial<Contents> | null;
-      outcomes.push(contents === null ? { kind: "absent" } : { ...opened, ...contents, file });
+      const small = mayBatch ? leadingSmall(rest) : [];
+      if (small.length > 1) {
+        const batch = await readBatch(client, small);
+        outcomes.push(...batch);
+        mayBatch = batch.length > 0;
+      } else {
+        outcomes.push(await readOne(client, kind, rest[0] as RelationRead));
+      }
     } catch (error) {
       outcomes.push(failureOf(error));
       // The waits for many locked tables must not add up. Other obstacles, such as a conflict with recovery, can end the session.
       if (codeOf(error) === lockTimeout) await client.query("SET lock_timeout = 1");
       else if (!isFaultOfRead(error)) break;
     }
-    if (performance.now() > deadlineMs) break;
+    if (outcomes.length > 0 && performance.now() > deadlineMs) break;
   }
   return outcomes;
+}
+
+function leadingSmall(relations: readonly RelationRead[]): readonly RelationRead[] {
+  const end = relations.findIndex(({ ranges }) => ranges.reduce((sum, [from, to]) => sum + to - from, 0) > smallPages);
+  return end < 0 ? relations : relations.slice(0, end);
+}
+
+async function readOne(client: pg.Client, kind: "digests" | "pages", { oid, ranges }: RelationRead): Promise<Outcome> {
+  const request = [kind, oid, ...ranges.flat()].join(" ");
+  const { answer, file } = await oneRow<{ answer: string; file: string }>(client, pagesSql, [request, oid]);
+  const contents = JSON.parse(answer) as Partial<Contents> | null;
+  return outcomeOf(contents && { ...contents, file });
+}
+
+/**
+ * Returns the digests of the first relations. Returns none if the relations must be read one by one: an error does not say which
+ * of them has caused it, and a server that still runs the library of release 0.9.0 knows no batches.
+ */
+async function readBatch(client: pg.Client, relations: readonly RelationRead[]): Promise<Outcome[]> {
+  try {
+    const results = (await client.query(batchSql(relations))) as unknown as Array<pg.QueryResult<{ answer: string }>>;
+    return (JSON.parse(results[1]?.rows[0]?.answer || "[]") as Array<Partial<Contents> | null>).map(outcomeOf);
+  } catch (error) {
+    if (isFaultOfRead(error) || codeOf(error) === lockTimeout || codeOf(error) === statementTimeout) return [];
+    throw error;
+  }
+}
+
+function outcomeOf(contents: Partial<Contents> | null): Outcome {
+  return contents === null ? { kind: "absent" } : { ...opened, ...contents };
 }
 
 function failureOf(error: unknown): Failure {
