@@ -37,7 +37,7 @@ export interface UpgradeReport {
   readonly estimatedPauseMs: number | null;
 }
 
-/** Stopping the servers, upgrading the standbys and starting again. */
+/** Stopping the servers, flushing the new files and starting again. */
 const overheadMs = 6000;
 
 function requirePrimary(view: NodeView): MemberView {

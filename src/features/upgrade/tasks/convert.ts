@@ -1,7 +1,7 @@
 /** Upgrades the stopped primary's data into a new directory. The old one stays usable until the commit. */
 
 import { existsSync, readdirSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import type { Lsn } from "../../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../../control/values/lsn.js";
 import { staleIndexesFile } from "../../../postgres/checks/stale-indexes.js";
@@ -10,13 +10,13 @@ import { readControlFile } from "../../../postgres/formats/control-file.js";
 import { newestTimeline, timelineName } from "../../../postgres/formats/wal-chain.js";
 import { archiveQueue } from "../../../postgres/prepare/archive.js";
 import { waitForShutdownCheckpoint } from "../../../postgres/server/postmaster.js";
+import { syncDataDirectory } from "../../../postgres/server/tools.js";
 import { stagingPlace } from "../../../postgres/volumes/mounts.js";
 import { describeFiles, filesToArchive } from "../../../postgres/wal/archive-status.js";
 import { readHistory } from "../../../postgres/wal/timeline-history.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
 import { removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
 import { UpgradeError } from "./errors.js";
-import { syncAll } from "./files.js";
 import {
   beginChanges,
   lostBackupRoles,
@@ -35,7 +35,7 @@ import { createSlotSql, hideSlots, requireKnownSlots, slotNames } from "./slots.
 import { readProgress, type Statement } from "./subscriptions.js";
 import type { Converted } from "./types.js";
 import { runUpgradeTool, type ToolContext } from "./workers.js";
-import { type UpgradeSpec, versionDirectories, Workspace } from "./workspace.js";
+import { type UpgradeSpec, Workspace } from "./workspace.js";
 
 export interface Conversion {
   readonly pgdata: string;
@@ -47,6 +47,8 @@ export interface Conversion {
   readonly droppedSlots: readonly string[];
   /** Receives the output of a failed pg_upgrade. The default is `failureLog`. */
   readonly logFile?: string;
+  /** True if the result is discarded. It is then not flushed, which would also flush the files of the running server. */
+  readonly isRehearsal?: boolean;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -93,16 +95,15 @@ export async function convertPrimary(job: Conversion): Promise<Converted> {
   await requireFitForNew(pgdata, space, links);
   listStaleIndexes(space, spec, links);
   const control = readControlFile(space.data);
-  const { manifest, created } = describeUpgrade(old, target, links, {
+  const manifest = describeUpgrade(old, target, links, {
     systemIdentifier,
     timeline,
     checkpointLsn,
     dataChecksums,
   });
-  const unsynced = [...created, "."].map((path) => join(space.data, path));
   await Promise.all([
     writeParcel(space.parcel, { pgdata: space.data, systemIdentifier: control.systemIdentifier }, manifest),
-    syncAll([...unsynced, ...versionDirectories(pgdata, spec.to).map(({ path }) => dirname(path))]),
+    job.isRehearsal ? null : syncDataDirectory(spec, space.data),
   ]);
   const endLsn = await waitForShutdownCheckpoint(space.data, 0);
   moveToStaging(space, job.staging);

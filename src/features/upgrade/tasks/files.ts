@@ -1,4 +1,4 @@
-/** Lists and syncs the many small files of a new data directory. */
+/** Lists and syncs many small files. */
 import { readdirSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";

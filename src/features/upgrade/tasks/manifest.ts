@@ -77,13 +77,12 @@ export async function findLinks(old: Directory, target: Directory): Promise<Map<
   return links;
 }
 
-/** @returns also the new files and directories, which are not durable yet */
 export function describeUpgrade(
   old: Directory,
   target: Directory,
   links: ReadonlyMap<string, string>,
   source: Manifest["source"],
-): { manifest: Manifest; created: string[] } {
+): Manifest {
   const top = ownEntries.filter((name) =>
     lstatSync(join(target.pgdata, name), { throwIfNoEntry: false })?.isDirectory(),
   );
@@ -95,7 +94,7 @@ export function describeUpgrade(
     const file = relationFile(path);
     return file === null || file.fork === "_init" || !linked.has(file.relation);
   });
-  const manifest: Manifest = {
+  return {
     source,
     tablespaces: versionDirectories(target.pgdata, target.major).map(({ oid }) => oid),
     oldTablespaces: matchTablespaces(old, target),
@@ -106,7 +105,6 @@ export function describeUpgrade(
       .filter((path) => !primaryOnly.test(path))
       .map((path) => [path, Number(stat(target.pgdata, path).size)]),
   };
-  return { manifest, created: [...created, ...directories] };
 }
 
 /** Both versions keep a tablespace in the same location. */

@@ -3,7 +3,8 @@
  * `pg_upgrade --check` misses whatever fails only when the schema is
  * restored, and the time that pg_upgrade takes depends on the schema, not on the rows.
  */
-import { cp, mkdir, readdir, readlink, rename, symlink, unlink } from "node:fs/promises";
+import { copyFileSync, mkdirSync, statSync } from "node:fs";
+import { cp, mkdir, readdir, rename, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import pg from "pg";
 import { describeError } from "../../../control/errors.js";
@@ -12,6 +13,7 @@ import { toolConnection } from "../../../postgres/server/tools.js";
 import { readBytes } from "../../../storage/limited-read.js";
 import { convertPrimary, failureLog } from "./convert.js";
 import { UpgradeError } from "./errors.js";
+import { listTree, unhurried } from "./files.js";
 import type { LiveServer } from "./live-server.js";
 import { type Cluster, createCluster, type Origin, tryStart, withScratchServer } from "./scratch-cluster.js";
 import { fromHex, inHex, runStatements } from "./single-user.js";
@@ -21,7 +23,7 @@ import type { NodeFiles } from "./types.js";
 import { runUpgradeTool, sessionEnvironment, type ToolContext } from "./workers.js";
 import { type UpgradeSpec, Workspace } from "./workspace.js";
 
-/** Uses up the empty cluster in the workspace. @returns how long the primary's part took @throws UpgradeError */
+/** Uses up the empty cluster in the workspace. @returns how long the primary's and the standby's parts took @throws UpgradeError */
 export async function rehearse(
   context: ToolContext,
   space: Workspace,
@@ -36,8 +38,7 @@ export async function rehearse(
     await copySchema(context, server, copy);
     for (const slot of spec.slots)
       await runStatements(context, copy, slot.database, [createSlotSql(slot)], ["fsync=off"]);
-    await cp(copy.pgdata, standby.pgdata, { recursive: true, filter: (path) => !path.includes("/pg_replslot/") });
-    await separateTablespaces(standby);
+    await cloneCluster(context, copy, standby);
     createStandbySignal(standby.pgdata);
     await withScratchServer(context, standby, ["hot_standby=off"], async () => undefined);
   } catch (error) {
@@ -48,7 +49,12 @@ export async function rehearse(
   const { data, parcel } = await createWorkspace(copy, spec);
   await createWorkspace(standby, spec);
   await rename(space.data, data);
-  const jobOf = ({ pgdata }: Cluster) => ({ pgdata, staging: `${pgdata}.new`, signal: context.signal });
+  const jobOf = ({ pgdata }: Cluster) => ({
+    pgdata,
+    staging: `${pgdata}.new`,
+    isRehearsal: true,
+    signal: context.signal,
+  });
   const startedMs = performance.now();
   const { systemIdentifier, carriedSlots } = await convertPrimary({
     ...jobOf(copy),
@@ -56,9 +62,9 @@ export async function rehearse(
     droppedSlots: [],
     logFile: failureLog(node.pgdata),
   });
-  const tookMs = Math.round(performance.now() - startedMs);
   const fetch = (part: number) => readBytes(join(parcel, String(part)));
   await stageStandby({ ...jobOf(standby), systemIdentifier, fetch, knownSlots: carriedSlots });
+  const tookMs = Math.round(performance.now() - startedMs);
   const staged = { pgdata: jobOf(standby).staging, bindir: spec.bindir, major: spec.to, superuser };
   await cp(join(jobOf(copy).staging, "postgresql.conf"), join(staged.pgdata, "postgresql.conf"));
   await tryStart(context, staged, node, false);
@@ -90,13 +96,24 @@ async function createTablespaces(context: ToolContext, server: LiveServer, copy:
     await runStatements(context, copy, "template1", statements, ["fsync=off", "allow_system_table_mods=on"]);
 }
 
-/** The links in a copied data directory still lead to the original's tablespaces. */
-async function separateTablespaces({ pgdata }: Cluster): Promise<void> {
-  for (const oid of await readdir(join(pgdata, "pg_tblspc"))) {
-    const [link, location] = [join(pgdata, "pg_tblspc", oid), join(`${pgdata}.spaces`, oid)];
-    await cp(await readlink(link), location, { recursive: true });
-    await unlink(link);
-    await symlink(location, link);
+/** Copies a stopped cluster without its slots, and gives the clone tablespaces of its own. */
+async function cloneCluster({ signal }: ToolContext, source: Cluster, clone: Cluster): Promise<void> {
+  // This takes a fraction of the time that fs.cp() needs for many small files.
+  const copyTree = async (from: string, to: string) => {
+    const { directories, files } = listTree(from);
+    const isCopied = (path: string) => !path.startsWith("pg_replslot/");
+    const { mode } = statSync(from);
+    for (const path of ["", ...directories.filter(isCopied)]) mkdirSync(join(to, path), { recursive: true, mode });
+    for await (const path of unhurried(files.filter(isCopied))) {
+      signal?.throwIfAborted();
+      copyFileSync(join(from, path), join(to, path));
+    }
+  };
+  await copyTree(source.pgdata, clone.pgdata);
+  for (const oid of await readdir(join(source.pgdata, "pg_tblspc"))) {
+    const location = join(`${clone.pgdata}.spaces`, oid);
+    await copyTree(join(source.pgdata, "pg_tblspc", oid), location);
+    await symlink(location, join(clone.pgdata, "pg_tblspc", oid));
   }
 }
 

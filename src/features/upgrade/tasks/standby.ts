@@ -4,9 +4,10 @@ import { closeSync, existsSync, linkSync, mkdirSync, openSync, statSync, symlink
 import { join } from "node:path";
 import { surveyLayout } from "../../../postgres/directory/layout.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
+import { syncDataDirectory } from "../../../postgres/server/tools.js";
 import { removeTree } from "../../../storage/deletion.js";
 import { UpgradeError } from "./errors.js";
-import { syncAll, unhurried } from "./files.js";
+import { unhurried } from "./files.js";
 import { beginChanges, moveToStaging, removeNewSpaces } from "./journal.js";
 import { listData, type Manifest, relationFile } from "./manifest.js";
 import { type FetchPart, openParcel } from "./parcel.js";
@@ -22,6 +23,8 @@ export interface StandbyStaging {
   readonly fetch: FetchPart;
   /** The slots that are carried, or whose loss the operator has accepted. */
   readonly knownSlots: readonly string[];
+  /** True if the result is discarded, and need not be flushed. */
+  readonly isRehearsal?: boolean;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -35,6 +38,7 @@ export async function stageStandby({
   systemIdentifier,
   fetch,
   knownSlots,
+  isRehearsal,
   signal,
 }: StandbyStaging): Promise<void> {
   const space = new Workspace(pgdata);
@@ -67,13 +71,7 @@ export async function stageStandby({
       closeSync(file);
     }
   }
-  const created = [
-    ...manifest.files.map(([path]) => path),
-    ...manifest.directories,
-    ...manifest.tablespaces.map((oid) => `pg_tblspc/${oid}`),
-    ".",
-  ];
-  await syncAll(created.map((path) => join(space.data, path)));
+  if (!isRehearsal) await syncDataDirectory(spec, space.data);
   moveToStaging(space, staging);
 }
 

@@ -53,7 +53,7 @@ export interface NodeCheck {
   readonly lostSlots: readonly LostSlot[];
   /** Absent if the check did not get that far. */
   readonly holdings?: Holdings | undefined;
-  /** How long pg_upgrade took on a copy of the schema; null without a rehearsal. */
+  /** How long it took to upgrade a copy of the schema and its standby; null without a rehearsal. */
   readonly rehearsalMs: number | null;
 }
 
