@@ -8,9 +8,11 @@ import { waitFor } from "../../test/harness/wait.js";
 import { ask } from "../../test/support/checks.js";
 import { collect } from "../../test/support/commands.js";
 import { inDirectory, note, runBenchmark, unlessStopped, wholeNumber } from "../lib/run.js";
+import type { Shape } from "../lib/small-tables.js";
 import { percentile, round } from "../lib/statistics.js";
+import { measureSmallTables } from "./small-tables.js";
 
-const targets = { ratio: 0.85, peakMb: 100, walKb: 1024, cachedShare: 0.9 };
+const targets = { ratio: 0.85, smallTablesRatio: 1, peakMb: 100, walKb: 1024, cachedShare: 0.9 };
 const deadlineMs = 3_600_000;
 const unlimited = { query_timeout: deadlineMs, statement_timeout: deadlineMs };
 /** The rows are those of pgbench_accounts. */
@@ -72,12 +74,12 @@ async function timed(work: () => Promise<unknown>): Promise<number> {
   return Math.round(performance.now() - startMs);
 }
 
-async function measure(cluster: DemoCluster, megabytes: number, runs: number): Promise<number> {
+async function measure(cluster: DemoCluster, megabytes: number, shape: Shape, runs: number): Promise<number> {
   await cluster.start();
   await fill(cluster, megabytes);
   let commandMb = 0;
-  const compare = async () => {
-    const child = cluster.spawn(["compare", "--socket", cluster.node("a").socketPath], "pipe");
+  const compare = async (options: readonly string[] = []) => {
+    const child = cluster.spawn(["compare", ...options, "--socket", cluster.node("a").socketPath], "pipe");
     const watch = setInterval(() => {
       commandMb = Math.max(commandMb, peakMbOf(child.pid));
     }, 20);
@@ -100,11 +102,13 @@ async function measure(cluster: DemoCluster, megabytes: number, runs: number): P
     note(`hashed in ${hashMs.at(-1)} ms, compared in ${compareMs.at(-1)} ms`);
   }
   const ratio = round(percentile(compareMs, 50) / percentile(hashMs, 50), 2);
+  const smallTables = await measureSmallTables(cluster, shape, runs, compare);
   const agentsMb = cluster.nodes.map((node) => round(peakMbOf(node.agentPid()), 1));
   const figures = { hashMs, compareMs, ratio, walKb, cachedShares, commandMb: round(commandMb, 1), agentsMb };
-  console.log(JSON.stringify({ megabytes, ...figures }));
+  console.log(JSON.stringify({ megabytes, ...figures, smallTables }));
   const areMet = [
     ratio <= targets.ratio,
+    smallTables.ratio <= targets.smallTablesRatio,
     Math.max(commandMb, ...agentsMb) < targets.peakMb,
     Math.max(...walKb) < targets.walKb,
     Math.min(...cachedShares) >= targets.cachedShare,
@@ -116,15 +120,21 @@ runBenchmark("compare", async () => {
   const { values } = parseArgs({
     options: {
       megabytes: { type: "string", default: "10240" },
+      tables: { type: "string", default: "20000" },
+      databases: { type: "string", default: "1" },
       runs: { type: "string", default: "3" },
       keep: { type: "boolean", default: false },
     },
   });
   const megabytes = wholeNumber("--megabytes", values.megabytes);
+  const shape = {
+    tables: wholeNumber("--tables", values.tables),
+    databases: wholeNumber("--databases", values.databases),
+  };
   const runs = wholeNumber("--runs", values.runs);
   return inDirectory(values.keep, async (directory) => {
     const options = { directory: join(directory, "c"), failoverTimeoutMs: 10_000, replicationUser };
     const cluster = await createDemoCluster(options, SecureCluster);
-    return unlessStopped(measure(cluster, megabytes, runs)).finally(() => cluster.stop("immediate"));
+    return unlessStopped(measure(cluster, megabytes, shape, runs)).finally(() => cluster.stop("immediate"));
   });
 });

@@ -1,6 +1,7 @@
 /** The options of `bench/lifecycle.sh`, and what each of its parts reports. */
 import { parseArgs } from "node:util";
 import { wholeNumber } from "../lib/run.js";
+import type { Shape } from "../lib/small-tables.js";
 
 export interface Pair {
   readonly from: number;
@@ -13,6 +14,8 @@ export interface LifecycleOptions {
   readonly only: readonly string[] | null;
   readonly sizesMb: readonly number[];
   readonly pairs: readonly Pair[];
+  /** The small tables that each upgrade has besides pgbench's. */
+  readonly shape: Shape;
   /** Also kill nodes at each step, on a small database. */
   readonly kills: boolean;
   readonly keep: boolean;
@@ -33,6 +36,8 @@ export function readOptions(): LifecycleOptions {
       only: { type: "string" },
       sizes: { type: "string", default: "1000,10000" },
       pairs: { type: "string", default: "13:15,15:18,17:18" },
+      tables: { type: "string" },
+      databases: { type: "string", default: "1" },
       kills: { type: "boolean", default: false },
       keep: { type: "boolean", default: false },
     },
@@ -43,5 +48,9 @@ export function readOptions(): LifecycleOptions {
     throw new Error(`--pairs takes versions such as 15:18, not "${pair}"`);
   });
   const sizesMb = values.sizes.split(",").map((size) => wholeNumber("--sizes", size));
-  return { ...values, only: values.only?.split(",") ?? null, sizesMb, pairs };
+  const shape =
+    values.tables === undefined
+      ? { tables: 0, databases: 0 }
+      : { tables: wholeNumber("--tables", values.tables), databases: wholeNumber("--databases", values.databases) };
+  return { ...values, only: values.only?.split(",") ?? null, sizesMb, pairs, shape };
 }

@@ -5,9 +5,12 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { TestPooler } from "../../test/clients/pooler.js";
 import { account, own } from "../../test/harness/installation.js";
+import { waitFor } from "../../test/harness/wait.js";
+import { ask, standbysBehind } from "../../test/support/checks.js";
 import { pgReplica } from "../../test/support/commands.js";
 import { bindirOf, underPgbench, verifyEachNode } from "../../test/support/major-upgrade.js";
 import { inDirectory, note, unlessStopped } from "../lib/run.js";
+import { createSmallTables, type Shape } from "../lib/small-tables.js";
 import type { LifecycleOptions, Measured, Pair } from "./options.js";
 import { scaleFor, upgradeArguments, withCluster } from "./upgrade-cluster.js";
 import { measureKills } from "./upgrade-kills.js";
@@ -15,8 +18,9 @@ import { measureKills } from "./upgrade-kills.js";
 /** A regression limit for the pause, as a multiple of pg_upgrade's own time. Release 0.5.0 took up to 3.2 at 1 GB. */
 const maxPauseRatio = 4;
 const transactionsPerSecond = 200;
+const hourMs = 3_600_000;
 
-function stockUpgradeMs({ from, to }: Pair, sizeMb: number): Promise<number> {
+function stockUpgradeMs({ from, to }: Pair, sizeMb: number, shape: Shape): Promise<number> {
   const [old, next] = [bindirOf(from), bindirOf(to)];
   return inDirectory(false, async (cwd) => {
     const env = { PATH: process.env.PATH, PGHOST: cwd };
@@ -32,6 +36,7 @@ function stockUpgradeMs({ from, to }: Pair, sizeMb: number): Promise<number> {
     try {
       await run(old, "psql", "-Xc", `CREATE TABLESPACE space LOCATION '${space}'`, "postgres");
       await unlessStopped(run(old, "pgbench", "-iq", "-s", String(scaleFor(sizeMb)), "--tablespace=space", "postgres"));
+      await unlessStopped(createSmallTables((database, sql) => run(old, "psql", "-Xc", sql, database), shape));
     } finally {
       await run(old, "pg_ctl", "-D", "old", "-w", "-t", "3600", "stop");
     }
@@ -43,14 +48,20 @@ function stockUpgradeMs({ from, to }: Pair, sizeMb: number): Promise<number> {
 
 export type UpgradeRun = Awaited<ReturnType<typeof measureUpgrade>>;
 
-async function measureUpgrade(pair: Pair, sizeMb: number, keep: boolean) {
+async function measureUpgrade(pair: Pair, sizeMb: number, shape: Shape, keep: boolean) {
   note(`upgrading ${sizeMb} MB from ${pair.from} to ${pair.to}`);
-  const stockMs = await stockUpgradeMs(pair, sizeMb);
+  const stockMs = await stockUpgradeMs(pair, sizeMb, shape);
   return withCluster({ from: pair.from, sizeMb, keep }, async (cluster) => {
+    const unlimited = { query_timeout: hourMs, statement_timeout: hourMs };
+    await createSmallTables((database, sql) => ask(cluster, "a", sql, { database, ...unlimited }), shape);
+    await waitFor("the standbys to catch up", async () => (await standbysBehind(cluster)) || true, hourMs, 500);
     const pooler = await TestPooler.start(cluster);
     let upgradeOutput = "";
+    let commandMs = 0;
     const { output, ...load } = await underPgbench(pooler, transactionsPerSecond, async () => {
+      const startedMs = performance.now();
       const { code, out, err } = await pgReplica(cluster, "a", ...upgradeArguments(pair));
+      commandMs = Math.round(performance.now() - startedMs);
       upgradeOutput = `${out}\n${err}`;
       if (code !== 0) throw new Error(`the upgrade failed:\n${upgradeOutput}`);
     }).finally(() => pooler.stop());
@@ -59,13 +70,13 @@ async function measureUpgrade(pair: Pair, sizeMb: number, keep: boolean) {
     const recloned = upgradeOutput.match(/will be cloned again/g)?.length ?? 0;
     const estimatedMs = 1000 * Number(/estimated pause: (\d+) s/.exec(upgradeOutput)?.[1]);
     const held = load.clientErrors + load.lost + recloned === 0 && load.pauseMs <= stockMs * maxPauseRatio;
-    return { ...pair, sizeMb, ...load, stockMs, estimatedMs, recloned, held };
+    return { ...pair, sizeMb, ...shape, ...load, commandMs, stockMs, estimatedMs, recloned, held };
   });
 }
 
-export async function measureUpgrades({ pairs, sizesMb, kills, keep }: LifecycleOptions): Promise<Measured[]> {
+export async function measureUpgrades({ pairs, sizesMb, shape, kills, keep }: LifecycleOptions): Promise<Measured[]> {
   const results: Measured[] = [];
-  for (const pair of pairs) for (const sizeMb of sizesMb) results.push(await measureUpgrade(pair, sizeMb, keep));
+  for (const pair of pairs) for (const sizeMb of sizesMb) results.push(await measureUpgrade(pair, sizeMb, shape, keep));
   for (const pair of kills ? pairs.slice(0, 1) : []) results.push(...(await measureKills(pair, keep)));
   return results;
 }
