@@ -21,14 +21,11 @@ export interface ArchivePermitOptions
 }
 
 const askAgainMs = 10_000;
-/** Then archive_command runs anyway. It may work although the question fails, or limit the queue as pgBackRest can. */
-const askForMs = 60_000;
 
 interface HeldTimeline {
   readonly timeline: number;
   readonly obstacle: TimelineObstacle;
-  /** When the first question began, and when the last one ended. */
-  readonly sinceMs: number;
+  /** When the last question ended. */
   readonly atMs: number;
 }
 
@@ -83,18 +80,15 @@ export class ArchivePermit {
   }
 
   async #permit(timeline: number): Promise<void> {
-    const { server, clock, log } = this.#options;
-    const sinceMs = this.#held?.timeline === timeline ? this.#held.sinceMs : clock.now();
+    const { server, clock } = this.#options;
     const archive = server.archivedTimelines;
     const obstacle = archive ? await archive.obstacleTo(timeline, this.#options.state().archive?.fromTimeline) : null;
     if (this.#permitted !== timeline) return;
-    if (obstacle === null || (obstacle.kind === "unknown" && clock.now() - sinceMs >= askForMs)) {
-      if (obstacle !== null)
-        log.warning(`archiving timeline ${timeline}, although the archive has not said whether it has that number`);
+    if (obstacle === null) {
       this.#held = null;
       return server.chooseTimeline?.(timeline);
     }
-    this.#held = { timeline, obstacle, sinceMs, atMs: clock.now() };
+    this.#held = { timeline, obstacle, atMs: clock.now() };
     this.#permitted = null;
     this.#problems.warn(describeHold(this.#held).problem);
     if (obstacle.kind !== "taken" || timeline === this.#reported) return;
@@ -112,7 +106,7 @@ function describeHold({ timeline, obstacle }: HeldTimeline): Finding {
         ]
       : [
           `it could not ask the archive which timelines it has (${obstacle.why})`,
-          "Check that this node reaches the archive.",
+          "Make the archive reachable from this node. If only restore_command is at fault, correct or remove it.",
         ];
   return warning("archive", "timeline", `this server is not archiving, because ${cause}`, fix);
 }

@@ -46,8 +46,7 @@ export async function checkArchive(installation: Installation): Promise<Finding[
 /** Of the ways to handle its failure, only that of managed backups is known to pass it on. */
 const pgbackrestPush =
   /^[\s{]*((?:\/\S+\/)?pgbackrest(?: +--(?:config|stanza)=\S+)*) +archive-push +(["']?)%p\2 *(?:$|&&|\|\| case )/;
-/** For one file. The short limit applies if archiving waits for a command that may hang although the archive works. */
-const fileLimitMs = { usual: 60_000, short: 10_000 };
+const fileLimitMs = 60_000;
 /** Ends the search if a command returns a file for every name. */
 const mostTimelines = 1000;
 
@@ -104,8 +103,7 @@ export async function findArchivedTimelines({
   const { command, isLikeArchiver } = reader;
   const next = newestTimeline(await readdir(join(pgdata, "pg_wal"))) + 1;
   const { from, to } = range ?? { from: next, to: next };
-  const limitMs = isLikeArchiver || range === null ? fileLimitMs.usual : fileLimitMs.short;
-  const fetch = (name: string) => fetchFile(pgdata, command, name, { limitMs });
+  const fetch = (name: string) => fetchFile(pgdata, command, name, { limitMs: fileLimitMs });
   const [found, foreign]: [number[], number[]] = [[], []];
   const answer = { found, foreign, isLikeArchiver };
   for (let timeline = from; timeline < to + mostTimelines; timeline += 1) {
@@ -178,7 +176,7 @@ const maxSegmentBytes = 1024 ** 3;
 
 /** The exit status does not tell a missing file from a failure. The rest of the output may contain a secret. */
 const failure =
-  /permission denied|access ?denied|forbidden|connection (refused|reset)|timed out|no route to host|unreachable|could not resolve|input\/output error|stale file handle|no space left|ERROR: \[\d+\]|exited with status (126|127|255)|without progress/i;
+  /permission denied|access ?denied|forbidden|connection (refused|reset)|timed out|no route to host|unreachable|could not resolve|input\/output error|stale file handle|no space left|ERROR: \[\d+\]|exited with status (124|126|127|255)|without progress/i;
 
 /** Finds the first file that recovery could still get from the archive. */
 export async function findUnfetchedWal(request: ArchiveRequest & { readonly pgdata: string }): Promise<ArchiveState> {

@@ -6,6 +6,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
 import {
   chosenTimeline,
+  hasArchiveAnswered,
+  noteArchiveAnswered,
   noteTimelinesInArchive,
   type TimelinesInArchive,
   timelinesInArchive,
@@ -45,7 +47,6 @@ export class ArchivedTimelines {
   readonly #log: (message: string) => void;
   readonly #found = new Set<number>();
   #canAsk = true;
-  #hasAnswered = false;
 
   /** For a server that archives. */
   constructor(pgdata: string, ask: AskArchive, log: (message: string) => void) {
@@ -83,11 +84,9 @@ export class ArchivedTimelines {
     const foreign = [...new Set([...unrefuted, ...answer.foreign])];
     await noteTimelinesInArchive(this.#pgdata, { found: [...this.#found], foreign });
     if (foreign.includes(timeline)) return { kind: "taken" };
-    // In an ordinary outage, the promotion knew the archive. A broken restore_command must not delay the archiving.
-    const isInDoubt = !this.#hasAnswered || this.#found.has(timeline);
-    return answer.failure !== null && answer.isLikeArchiver && isInDoubt
-      ? { kind: "unknown", why: answer.failure }
-      : null;
+    // A restore_command that has never worked counts as none. Waiting for it would fill the disk although archiving works.
+    const willAnswer = answer.isLikeArchiver || hasArchiveAnswered(this.#pgdata);
+    return answer.failure !== null && willAnswer ? { kind: "unknown", why: answer.failure } : null;
   }
 
   /** Never rejects. */
@@ -95,11 +94,11 @@ export class ArchivedTimelines {
     const answer = await this.#ask(range).catch((error: unknown) => ({ ...noAnswer, failure: describeError(error) }));
     this.#canAsk = answer !== null;
     if (answer?.failure === null) {
-      this.#hasAnswered = true;
       // The operator may have changed to another archive.
       for (const timeline of this.#found) if (timeline >= (range?.from ?? 0)) this.#found.delete(timeline);
     }
     for (const timeline of answer?.found ?? []) this.#found.add(timeline);
+    if (answer?.failure === null) await noteArchiveAnswered(this.#pgdata);
     return answer;
   }
 }

@@ -43,6 +43,16 @@ export async function noteTimelinesInArchive(pgdata: string, { found, foreign }:
   );
 }
 
+/** Exists once the archive has answered a question of this node. It is a file because a rollback restarts the agent. */
+const answeredPathIn = (pgdata: string) => join(pgdata, "pg_wal", "archive_status", "archive_answered");
+
+export const hasArchiveAnswered = (pgdata: string) => existsSync(answeredPathIn(pgdata));
+
+/** Ignores a failure, because the next answer repeats the attempt. */
+export async function noteArchiveAnswered(pgdata: string): Promise<void> {
+  await writeFile(answeredPathIn(pgdata), "", { mode: 0o600, flag: "wx" }).catch(() => undefined);
+}
+
 /** Takes effect at once, and is durable when it resolves. Writes in place, because archiving may be what frees a full disk. */
 export async function chooseTimeline(pgdata: string, timeline: number): Promise<void> {
   if (timeline <= chosenTimeline(pgdata)) return;

@@ -89,11 +89,13 @@ test("a timeline that the archive has from another history is held back and repo
   assert.deepEqual([asked, permit.findings], [[2], []]);
 });
 
-test("an archive that does not answer holds a timeline back for one minute", async () => {
-  const { asked, permit, update } = askingPrimary(() => ({ kind: "unknown", why: "no route to host" }));
-  await update(6);
+test("a timeline is held back for as long as the archive does not answer", async () => {
+  let obstacle: TimelineObstacle | null = { kind: "unknown", why: "no route to host" };
+  const { asked, permit, update } = askingPrimary(() => obstacle);
+  await update(1000);
   assert.deepEqual(asked, []);
   assert.match(permit.findings[0]?.problem ?? "", /no route to host/);
+  obstacle = null;
   await update(1);
   assert.deepEqual([asked, permit.findings], [[2], []]);
 });

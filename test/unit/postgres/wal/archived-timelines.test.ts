@@ -27,25 +27,26 @@ async function server(t: TestContext, ...answers: Array<Partial<ArchiveAnswer>>)
 
 const down = { failure: "no route to host" };
 
+const unknown = { kind: "unknown", why: down.failure };
 const taken = { found: [3], foreign: [3] };
 
 test("the timelines of a forgotten history are skipped and kept, even if the archive fails afterwards", async (t) => {
   const { pgdata, archive } = await server(t, { found: [3, 4] }, down);
   assert.equal(archive.newest, 4);
-  assert.equal(await archive.obstacleTo(5, 3), null);
+  assert.deepEqual(await archive.obstacleTo(5, 3), unknown);
   assert.deepEqual(timelinesInArchive(pgdata).found, [3, 4]);
 });
 
 test("a promotion that did not know the archive waits for its answer, and a failure does not release a taken timeline", async (t) => {
   const { archive } = await server(t, down, down, taken, down, {});
-  assert.deepEqual(await archive.obstacleTo(3, 3), { kind: "unknown", why: down.failure });
+  assert.deepEqual(await archive.obstacleTo(3, 3), unknown);
   assert.deepEqual(await archive.obstacleTo(3, 3), { kind: "taken" });
   assert.deepEqual(await archive.obstacleTo(3, 3), { kind: "taken" });
   assert.equal(await archive.obstacleTo(3, 3), null, "with a new archive");
 });
 
 test("the files of a taken timeline leave the queue when a later timeline is chosen", async (t) => {
-  const { pgdata, archive } = await server(t, {}, taken, down);
+  const { pgdata, archive } = await server(t, {}, taken, taken);
   const wanted = ["00000004.history", "000000020000000000000005", "000000040000000000000007"];
   for (const name of [...wanted, "00000003.history", "000000030000000000000006", "000000030000000000000007.partial"])
     for (const path of [name, `archive_status/${name}.ready`]) writeFileSync(join(pgdata, "pg_wal", path), "");
@@ -55,10 +56,26 @@ test("the files of a taken timeline leave the queue when a later timeline is cho
   assert.deepEqual(filesToArchive(pgdata), wanted);
 });
 
-test("a failing restore_command does not hold the primary back", async (t) => {
+test("a restore_command that has never worked does not hold the primary back", async (t) => {
   const failing = { ...down, isLikeArchiver: false };
   const { archive } = await server(t, failing, failing);
   assert.equal(await archive.obstacleTo(3, 3), null);
+});
+
+test("a restore_command that has worked holds the primary back until it answers or is removed, also after a restart", async (t) => {
+  const { pgdata } = await server(t, { isLikeArchiver: false });
+  const failing = { ...down, found: [], foreign: [], isLikeArchiver: false };
+  for (const next of [{ ...failing, failure: null }, null]) {
+    let answer: ArchiveAnswer | null = failing;
+    const archive = new ArchivedTimelines(
+      pgdata,
+      async () => answer,
+      () => undefined,
+    );
+    assert.deepEqual(await archive.obstacleTo(3, 3), unknown);
+    answer = next;
+    assert.equal(await archive.obstacleTo(3, 3), null);
+  }
 });
 
 test("pgBackRest is asked only if archiving cannot work while the question fails", () => {
