@@ -147,7 +147,7 @@ async function restoreCluster(container: Container, terminal: Terminal): Promise
       throw new CliError("bad-usage", "an earlier start began a restore", hint);
     }
     mkdirSync(pgdata, { recursive: true, mode: 0o700 });
-    const { plan, restore } = await planRestore(first, container.restore, terminal);
+    const { plan, restore } = await planRestore(first, container, terminal);
     // An attempt to join may have left its lock file.
     removeTreeSync(join(pgdata, "pg_replica"), "own");
     if (!isRestoring(pgdata)) await generateCredentials(plan, noCertificates);

@@ -12,6 +12,7 @@ import type { Terminal } from "../output/terminal.js";
 import type { SetupFlags } from "../setup/flags.js";
 import type { Plan } from "../setup/layout.js";
 import { loadSetupRestore } from "../setup/restore.js";
+import type { Container } from "./environment.js";
 import { withAcceptedVersion } from "./versions.js";
 
 /** While this exists, the entry point runs `container-restored` beside the server. */
@@ -20,10 +21,10 @@ const restoredMark = (pgdata: string) => `${pgdata}.restored`;
 /** Checks the options and the repository, and says what will be restored. @throws CliError */
 export async function planRestore(
   plan: Plan,
-  words: readonly string[],
+  { restore: words, allowOtherArchitecture }: Container,
   terminal: Terminal,
 ): Promise<{ plan: Plan; restore: object }> {
-  const { restorer, restore } = await readRequest(plan, words);
+  const { restorer, restore } = await readRequest(plan, words, { allowOtherArchitecture });
   await restorer.requireUnusedTarget(restore, plan.pgdata);
   const accepted = await withAcceptedVersion(plan, (attempt) => restorer.previewRestore(attempt, restore, terminal));
   markDurably(restoredMark(plan.pgdata));
@@ -45,9 +46,13 @@ export async function requireNoBackups({ pgdata }: Plan, words: readonly string[
   await (await loadSetupRestore())?.requireNoBackups(parseOptions("PG_REPLICA_REPOSITORY", words, lenient), pgdata);
 }
 
-async function readRequest(plan: Plan, words: readonly string[]) {
+async function readRequest(plan: Plan, words: readonly string[], flags: Partial<SetupFlags> = {}) {
   const restorer = await loadSetupRestore();
-  const restore = await restorer?.readRestoreRequest(parseOptions("PG_REPLICA_RESTORE", words), plan, false);
+  const restore = await restorer?.readRestoreRequest(
+    { ...parseOptions("PG_REPLICA_RESTORE", words), ...flags },
+    plan,
+    false,
+  );
   if (restorer === undefined || !restore) throw new CliError("bad-usage", "this build cannot restore backups");
   return { restorer, restore };
 }

@@ -70,5 +70,5 @@ export function withDataDirectory(command: Command): Command {
 
 export const otherArchitectureOption = new Option(
   "--allow-other-architecture",
-  "clone a server of another CPU architecture, on which some indexes depend",
+  "accept data from another CPU architecture, on which some indexes depend",
 );

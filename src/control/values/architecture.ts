@@ -6,8 +6,11 @@
 /** Its key among the collation versions. */
 export const architectureKey = "architecture";
 
+/** From this version on, an index is read in the same way on every architecture. */
+export const firstPortableMajor = 18;
+
 /** Selects the server's machine, or null if no index depends on it. */
-export const machineSql = `CASE WHEN current_setting('server_version_num')::int < 180000 THEN substring(version() from ' on (\\w+)-') END`;
+export const machineSql = `CASE WHEN current_setting('server_version_num')::int < ${firstPortableMajor * 10_000} THEN substring(version() from ' on (\\w+)-') END`;
 
 /** @param machine as in `uname -m`. A system can run the 32-bit programs of its family, so those count as the same. */
 export function architectureOf(machine: string): string {

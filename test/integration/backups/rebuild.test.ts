@@ -3,12 +3,14 @@
 // `setup --restore` after the loss of every machine.
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
+import { machine } from "node:os";
 import { after, test } from "node:test";
 import type { SetupFlags } from "../../../src/cli/setup/flags.js";
+import { architectureOf } from "../../../src/control/values/architecture.js";
 import { readSettings } from "../../../src/features/backups/cli/settings.js";
 import { parseWish } from "../../../src/features/backups/state/target.js";
 import { markTargetUsed, requireNoBackups, requireUnusedTarget } from "../../../src/features/restore/cli/unattended.js";
-import { temporaryDirectory } from "../../harness/installation.js";
+import { major, temporaryDirectory } from "../../harness/installation.js";
 import { findPlace, Server } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
@@ -64,6 +66,20 @@ withMachines("setup --restore", () => {
     await waitFor("the original to release its slot", async () => (await slot()) !== null);
     const position = await slot();
     await publisher.query("INSERT INTO feed VALUES (3)");
+
+    if (major < 18) {
+      const pgbackrest = `runuser -u postgres -- env PGBACKREST_REPO1_CIPHER_PASS=sesame pgbackrest --stanza=main \
+        --repo1-path=${shared}/foreign --repo1-cipher-type=aes-256-cbc --log-level-file=off`;
+      const info = await d.run(`cp -a ${shared}/repository ${shared}/foreign; ${pgbackrest} info --output=json`);
+      const { label, annotation } = JSON.parse(info)[0].backup[0];
+      assert.equal(annotation["pg_replica-architecture"], architectureOf(machine()));
+      await d.run(`${pgbackrest} annotate --set=${label} --annotation=pg_replica-architecture=s390x`);
+      for (const command of ["restore --into /tmp/copy", "setup --restore --without-backups"]) {
+        const foreign = `pg_replica ${command} ${repository} --repo ${shared}/foreign --dry-run`;
+        assert.match(await d.run(foreign, { status: 2 }), /architecture s390x.*--allow-other-architecture/s);
+        assert.match(await d.run(`${foreign} --allow-other-architecture`), /restore backup/);
+      }
+    }
 
     await d.run(`pg_replica restore --into /tmp/copy ${repository}`);
     const inCopy = await d.run(`cd /tmp; runuser -u postgres -- sh -ec "pg_ctl -s -D copy/data promote

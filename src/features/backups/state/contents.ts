@@ -46,6 +46,8 @@ export interface StoredDatabase {
   readonly incomplete?: readonly string[];
   /** By label, a sentence about the databases that a restore may get wrong. */
   readonly doubts?: ReadonlyMap<string, string>;
+  /** By label, the architecture on which a backup was taken, if it records that. */
+  readonly architectures?: ReadonlyMap<string, string>;
   /** What the cluster has found. The archive's copy of that WAL may still be sound, so a restore is not refused. */
   readonly damagedWal?: readonly WalDamage[];
   readonly segments: ArchivedSegments;

@@ -33,13 +33,15 @@ export interface Wish {
   readonly timeline?: number | undefined;
   /** Start from the backup with this label, instead of the last one before the target. */
   readonly backup?: string | undefined;
+  /** Accept a backup of another architecture. */
+  readonly allowOtherArchitecture?: boolean | undefined;
 }
 
 export type WishFlags = Omit<Wish, "target"> & { readonly to?: string | undefined };
 
 /** @throws BackupError */
-export function parseWish({ to = "latest", timeline, backup }: WishFlags): Wish {
-  return { target: parseTarget(to), timeline, backup };
+export function parseWish({ to = "latest", timeline, backup, allowOtherArchitecture }: WishFlags): Wish {
+  return { target: parseTarget(to), timeline, backup, allowOtherArchitecture };
 }
 
 const maxNameBytes = 63;

@@ -1,8 +1,10 @@
 /** Takes a backup of the primary. */
 
 import { readdirSync } from "node:fs";
+import { machine } from "node:os";
 import { relative, resolve } from "node:path";
 import { describeError } from "../../../control/errors.js";
+import { architectureOf } from "../../../control/values/architecture.js";
 import { awaitedCheckpoint } from "../../../postgres/client/awaited-checkpoint.js";
 import { oneRow, withConnection } from "../../../postgres/client/connection.js";
 import { scratchPrefix } from "../../../postgres/directory/strays.js";
@@ -14,6 +16,7 @@ import { BackupError } from "../state/errors.js";
 import type { BackupKind, JobResult } from "../state/record.js";
 import { doubtfulInBackup } from "./copied-database.js";
 import {
+  architectureAnnotation,
   type DatabaseInfo,
   describeIndex,
   doubtAnnotation,
@@ -67,6 +70,7 @@ export async function takeBackup(repository: Repository, node: BackupNode, reque
       "backup",
       `--type=${kind}`,
       `--annotation=${jobAnnotation}=${name}`,
+      `--annotation=${architectureAnnotation}=${architectureOf(machine())}`,
       "--no-expire-auto",
       // A replaced primary may still be writing to the unfinished backup.
       "--no-resume",

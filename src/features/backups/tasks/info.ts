@@ -10,6 +10,8 @@ import { failure, pgbackrest, type RunOptions } from "./pgbackrest.js";
 export const jobAnnotation = "pg_replica-job";
 /** The annotation with a sentence about the databases that a backup may have wrong. */
 export const doubtAnnotation = "pg_replica-doubt";
+/** The annotation with the architecture of the machine that took a backup. */
+export const architectureAnnotation = "pg_replica-architecture";
 
 export interface DatabaseIdentity {
   readonly archiveId: string;
@@ -26,6 +28,7 @@ export interface DatabaseInfo extends DatabaseIdentity {
   readonly damaged: readonly string[];
   readonly incomplete: readonly string[];
   readonly doubts: ReadonlyMap<string, string>;
+  readonly architectures: ReadonlyMap<string, string>;
 }
 
 const status = v.object({ code: v.number(), message: v.string() });
@@ -141,16 +144,19 @@ export async function withBackups(repository: Repository, index: Index, run?: Ru
 
 /** @param whole the backups that have their files */
 export function describeIndex({ databases, listed }: Index, whole = listed): DatabaseInfo[] {
+  const byLabel = (id: number, name: string) =>
+    new Map(
+      whole.flatMap(({ database, label, annotation }) => {
+        const value = annotation?.[name];
+        return database.id === id && value !== undefined ? [[label, value]] : [];
+      }),
+    );
   return databases.map(({ id, ...identity }) => ({
     ...identity,
     damaged: whole.flatMap(({ database, error, label }) => (database.id === id && error ? label : [])),
     incomplete: listed.flatMap((backup) => (backup.database.id === id && !whole.includes(backup) ? backup.label : [])),
-    doubts: new Map(
-      whole.flatMap(({ database, label, annotation }) => {
-        const doubt = annotation?.[doubtAnnotation];
-        return database.id === id && doubt !== undefined ? [[label, doubt]] : [];
-      }),
-    ),
+    doubts: byLabel(id, doubtAnnotation),
+    architectures: byLabel(id, architectureAnnotation),
     backups: whole.flatMap(({ label, type, database, archive, lsn, timestamp, info, annotation }) => {
       // A backup of a stopped server has no place in the WAL.
       if (database.id !== id || archive.start === null || lsn === undefined) return [];

@@ -1,14 +1,23 @@
 /** Turns an operator's target into a plan. This only reads the repository. */
 
 import { rm } from "node:fs/promises";
+import { machine } from "node:os";
 import { join } from "node:path";
 import { describeError } from "../../../control/errors.js";
+import { architectureOf, firstPortableMajor } from "../../../control/values/architecture.js";
 import type { Lsn } from "../../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../../control/values/lsn.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
 import { segmentName } from "../../../postgres/formats/wal-chain.js";
 import type { Repository } from "../adapters/config-file.js";
-import { backupsOn, type History, segmentAt, segmentStart, timelineOfSegment } from "../state/contents.js";
+import {
+  backupsOn,
+  type History,
+  type RepositoryContents,
+  segmentAt,
+  segmentStart,
+  timelineOfSegment,
+} from "../state/contents.js";
 import { choosePlan, type RestorePlan, type Stop, unreachable } from "../state/plan.js";
 import type { RestoreTarget, Wish } from "../state/target.js";
 import { withScratch } from "./archive-files.js";
@@ -49,8 +58,11 @@ export async function planRestore(
   if (timeline !== undefined && chosen === undefined) {
     throw unreachable(target, `the archive has no WAL of timeline ${timeline}`);
   }
-  const planTo = (stop: Stop, history = chosen) =>
-    contents.listings.ask(() => choosePlan(contents, stop, Date.now(), history, label));
+  const planTo = async (stop: Stop, history = chosen) => {
+    const plan = await contents.listings.ask(() => choosePlan(contents, stop, Date.now(), history, label));
+    if (options.allowOtherArchitecture !== true) requireOwnArchitecture(contents, plan, target);
+    return plan;
+  };
   if (target.kind === "backup") {
     if (named === undefined) throw unreachable(target, "there is no such backup");
     return planTo({ kind: "lsn", lsn: named.stopLsn });
@@ -69,6 +81,19 @@ export async function planRestore(
     throw unreachable(target, "it is not in the WAL that was archived since the oldest backup", hint);
   const earlier = "For a point before a major upgrade, give restore --into a time instead.";
   throw unreachable(target, "it is not in the WAL of this major version", `${hint} ${earlier}`);
+}
+
+/** @throws BackupError */
+function requireOwnArchitecture({ databases }: RepositoryContents, plan: RestorePlan, target: RestoreTarget): void {
+  const { label } = plan.backup;
+  const [other] = databases.flatMap(({ architectures }) => architectures?.get(label) ?? []);
+  const own = architectureOf(machine());
+  if (plan.major >= firstPortableMajor || other === undefined || other === own) return;
+  throw unreachable(
+    target,
+    `backup ${label} has the architecture ${other} and this host has ${own}, so indexes such as those of pg_trgm would miss rows`,
+    "Add --allow-other-architecture, and REINDEX the GIN and GiST indexes before applications use them. In a container, set PG_REPLICA_ALLOW_OTHER_ARCHITECTURE=on.",
+  );
 }
 
 /** pgBackRest fetches WAL only for a data directory that has its control file. */

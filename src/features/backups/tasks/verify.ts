@@ -37,7 +37,9 @@ export async function verifyBackup(
   const { pgdata, bindir } = server;
   const { signal, onPercent } = request;
   const clusterId = await clusterIdOf({ stateDir });
-  const plan = await planRestore(repository, { kind: "latest" }, { pgdata, bindir, signal, clusterId });
+  // The checks read only B-tree indexes, which are the same on every architecture.
+  const options = { pgdata, bindir, signal, clusterId, allowOtherArchitecture: true };
+  const plan = await planRestore(repository, { kind: "latest" }, options);
   if (plan.systemIdentifier !== server.systemIdentifier) {
     throw new BackupError("unreachable-target", "there is no backup since the last major upgrade");
   }

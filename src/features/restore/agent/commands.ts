@@ -33,6 +33,7 @@ export const planRestore = command({
     timeline: v.optional(v.pipe(v.number(), v.safeInteger(), v.minValue(1))),
     backup: v.optional(v.string()),
     overwrites: v.optional(v.boolean()),
+    allowOtherArchitecture: v.optional(v.boolean()),
   }),
   result: outline<Planned | null>(v.nullable(v.object({}))),
   permission: "admin",

@@ -145,7 +145,9 @@ async function whyNotInRepository(find: Find, view: NodeView, source: RestorePla
   try {
     const reaches = (plan: RestorePlan) => plan.timeline === timeline && compareLsn(plan.archivedToLsn, lsn) >= 0;
     // An earlier backup's WAL may have a gap that does not matter for the newest commits.
-    const newest = reaches(source) ? source : await find({ target: { kind: "latest" }, timeline });
+    const newest = reaches(source)
+      ? source
+      : await find({ target: { kind: "latest" }, timeline, allowOtherArchitecture: true });
     if (reaches(newest)) return null;
     return `the repository lacks WAL after ${newest.archivedToLsn} that ${name} has archived; check its archive_command`;
   } catch (error) {

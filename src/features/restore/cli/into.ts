@@ -38,6 +38,7 @@ export interface IntoFlags extends ChangeFlags, RepositoryFlags {
   readonly to?: string;
   readonly timeline?: number;
   readonly backup?: string;
+  readonly allowOtherArchitecture?: boolean;
   readonly bindir?: string;
 }
 

@@ -13,7 +13,7 @@ import { type RestoreOptions, restoreFiles } from "../../backups/tasks/restore.j
 /** pgBackRest fetches WAL only for a data directory, so without one a restore point is not looked up yet. */
 export async function planRoughly(
   repository: Repository,
-  { target, timeline, backup }: Wish,
+  { target, timeline, backup, allowOtherArchitecture }: Wish,
   pgdata: string | null,
   bindir: string,
   archiving?: PlanOptions["archiving"],
@@ -22,20 +22,34 @@ export async function planRoughly(
     pgdata === null
       ? undefined
       : (readSavedNode(pgdata)?.clusterId ?? (await clusterIdOf({ stateDir: join(pgdata, "pg_replica") })));
-  const options: PlanOptions = { timeline, backup, clusterId, pgdata: pgdata ?? "", bindir, archiving };
+  const options: PlanOptions = {
+    timeline,
+    backup,
+    allowOtherArchitecture,
+    clusterId,
+    pgdata: pgdata ?? "",
+    bindir,
+    archiving,
+  };
   return planRestore(repository, target.kind === "name" && pgdata === null ? { kind: "latest" } : target, options);
 }
 
 /** Looks the restore point up with the newest backup, most of whose files the right backup shares. */
 export async function completePlan(
   repository: Repository,
-  { target, timeline, backup }: Wish,
+  { target, timeline, backup, allowOtherArchitecture }: Wish,
   rough: RestorePlan,
   options: RestoreOptions & { readonly bindir: string },
 ): Promise<RestorePlan> {
   if (target.kind !== "name" || rough.stop.kind !== "latest") return rough;
   await restoreFiles(repository, rough, options);
-  return planRestore(repository, target, { timeline, backup, pgdata: options.directory, bindir: options.bindir });
+  return planRestore(repository, target, {
+    timeline,
+    backup,
+    allowOtherArchitecture,
+    pgdata: options.directory,
+    bindir: options.bindir,
+  });
 }
 
 /** @throws CliError */
