@@ -38,6 +38,7 @@ persistence:
   # Empty for the default class, or "-" for none.
   storageClass: ""
   # Volumes from another namespace or release wait until one of these names the namespace that they are now in.
+  # Volumes with the same names in another Kubernetes cluster wait for the value that their pods log.
   # A copy becomes a cluster of its own. After a move it is the same cluster, so the original must never run again.
   copiedTo: ""
   movedTo: ""

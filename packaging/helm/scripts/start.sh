@@ -27,6 +27,8 @@ case $destination in
   :) ;;
   "${CHART_NAMESPACE:-}:") export PG_REPLICA_COPIED_TO=$CHART_DOMAIN ;;
   ":${CHART_NAMESPACE:-}") export PG_REPLICA_MOVED_TO=$CHART_DOMAIN ;;
+  kubernetes-*:) export PG_REPLICA_COPIED_TO=${destination%:} ;;
+  :kubernetes-*) export PG_REPLICA_MOVED_TO=${destination#:} ;;
 esac
 # On a copied volume, the entry point waits for one of those variables, which only a new container can get.
 restart_on_new_destination() {

@@ -31,6 +31,7 @@ import { recordVariables } from "./creation-variables.js";
 import { enroll, keepCredentials, noCertificates } from "./credentials.js";
 import { type Container, readContainer } from "./environment.js";
 import { findCluster } from "./find-cluster.js";
+import { recordIdentity } from "./kubernetes-origin.js";
 import { createDatabase, discardUnfinished, finishDatabase, requirePassword } from "./new-database.js";
 import { markTargetUsed, planRestore, requireNoBackups } from "./restore.js";
 import { untilDone } from "./retry.js";
@@ -52,6 +53,7 @@ export async function runContainerNode(args: readonly string[], scriptRunner: st
   writeArguments(await formatArguments(args, port));
   if (!isRestoring(pgdata)) discardUnfinished(pgdata, terminal);
   if (!existsSync(progressFile(pgdata))) await settleDataVolume(container, terminal);
+  recordIdentity(pgdata);
   const warnings = recordVariables(container, process.env);
   if (!existsSync(progressFile(pgdata)) && isNode(pgdata)) {
     for (const warning of warnings) terminal.note(warning);

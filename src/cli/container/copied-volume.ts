@@ -25,6 +25,7 @@ import { recordedPeers } from "./creation-variables.js";
 import { witnessVariablesFile } from "./defaults.js";
 import type { Container } from "./environment.js";
 import { findCluster } from "./find-cluster.js";
+import { describeArrival, isFromOtherCluster, judgeArrival, readIdentity } from "./kubernetes-origin.js";
 import { discardUnfinished, unfinishedMark } from "./new-database.js";
 import { includeArguments } from "./server-arguments.js";
 import { describeUnknown, judgeVolume, type Origin } from "./volume-origin.js";
@@ -76,8 +77,12 @@ export async function settleWitnessVolume(container: Container, terminal: Termin
  * container.
  */
 async function isCopy(origin: Origin, container: Container, terminal: Terminal): Promise<boolean> {
-  const verdict = judgeVolume(origin, container, process.env);
-  for (; verdict === "unknown"; await sleep(reminderMs)) terminal.note(describeUnknown(origin, container));
+  const byHost = judgeVolume(origin, container, process.env);
+  const identity = byHost === "same" ? readIdentity() : null;
+  const hasArrived = identity !== null && isFromOtherCluster(container.plan.pgdata, identity);
+  const verdict = hasArrived ? judgeArrival(identity, process.env) : byHost;
+  const question = hasArrived ? describeArrival(origin.nodeId, identity) : describeUnknown(origin, container);
+  for (; verdict === "unknown"; await sleep(reminderMs)) terminal.note(question);
   if (verdict === "copied" && container.joinToken !== null) {
     const message = "PG_REPLICA_JOIN_TOKEN may lead this copy to its original";
     throw new CliError("bad-usage", message, "Unset it, and give the copies a new PG_REPLICA_JOIN_SECRET.");

@@ -17,6 +17,7 @@ import { enroll, keepCredentials } from "./credentials.js";
 import { witnessVariablesFile } from "./defaults.js";
 import { type Container, readContainer } from "./environment.js";
 import { findCluster } from "./find-cluster.js";
+import { recordIdentity } from "./kubernetes-origin.js";
 import { untilDone } from "./retry.js";
 
 /** Also in packaging/container/health.sh. */
@@ -29,6 +30,7 @@ export async function runContainerWitness(terminal: Terminal): Promise<void> {
   const container = { ...given, plan };
   await settleWitnessVolume(container, terminal);
   requireSameName(plan.nodeId);
+  recordIdentity(plan.pgdata);
   const isMember = existsSync(plan.pgdata);
   await untilDone(terminal, async () => {
     if (isMember && hasUsableCertificate(plan.address)) return keepCredentials(container, terminal);

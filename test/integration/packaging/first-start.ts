@@ -181,10 +181,18 @@ export function testFirstStart(engine: () => Engine): void {
     assert.doesNotMatch(a.log(), /initdb\.d/);
   });
 
+  /** The files that Kubernetes gives a pod. */
+  const serviceAccount = (cluster: string) => ({
+    "/var/run/secrets/kubernetes.io/serviceaccount": writeFiles(project, cluster, { "ca.crt": cluster }),
+  });
+  let x: Container, y: Container;
+  const readCa = "cat /var/lib/pg_replica/ca.crt";
+
   it("copied volumes wait under other host names, and become a cluster of their own when they are told", async () => {
     const environment = { ...b.options.environment, PG_REPLICA_PEERS: "x,y" };
+    const mounts = { ...b.options.mounts, ...serviceAccount("production") };
     const copy = async (original: Container, name: string) => {
-      const container = project.add(name, { ...b.options, environment });
+      const container = project.add(name, { ...b.options, environment, mounts });
       await original.stop("SIGKILL");
       execFileSync("cp", ["-a", `${original.volume}/.`, container.volume]);
       await container.start();
@@ -194,10 +202,29 @@ export function testFirstStart(engine: () => Engine): void {
       await container.start();
       return container;
     };
-    const [x, y] = await Promise.all([copy(b, "x"), copy(c, "y")]);
+    [x, y] = await Promise.all([copy(b, "x"), copy(c, "y")]);
     await writeMark([x, y], 5);
     assert.equal(await sql(a, "SELECT count(*) FROM marks"), "4");
-    const readCa = "cat /var/lib/pg_replica/ca.crt";
     assert.notEqual(await y.exec(readCa), await a.exec(readCa));
+  });
+
+  it("volumes wait under the same names in another Kubernetes cluster, and become a cluster of their own once", async () => {
+    const authority = await y.exec(readCa);
+    const restart = async (change: (container: Container) => void) => {
+      await Promise.all([x, y].map((container) => container.stop("SIGKILL")));
+      for (const container of [x, y]) change(container);
+      await Promise.all([x, y].map((container) => container.start()));
+    };
+    const mounts = { ...x.options.mounts, ...serviceAccount("rehearsal") };
+    await restart(({ options }) => Object.assign(options, { mounts }));
+    for (const container of [x, y]) await container.waitForLog(/another Kubernetes cluster; it contacts nobody/);
+    const environment = { ...x.options.environment, PG_REPLICA_COPIED_TO: /copiedTo=([\w-]+)/.exec(x.log())?.[1] };
+    await restart(({ options }) => Object.assign(options, { environment }));
+    await writeMark([x, y], 6);
+    const own = await y.exec(readCa);
+    assert.notEqual(own, authority);
+    await restart(() => undefined);
+    await writeMark([x, y], 7);
+    assert.equal(await x.exec(readCa), own);
   });
 }

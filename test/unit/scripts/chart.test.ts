@@ -332,6 +332,8 @@ test("the values that pods wait for replace no pod", () => {
   assert.deepEqual(templates(changed), templates(full));
   const config = configOf(changed);
   assert.deepEqual([config["idle-pods"], config["copied-to"], config["restore-option"]], ["0 2", "shop", ""]);
+  const movedTo = "kubernetes-3f9c0a17b2e4";
+  assert.equal(configOf(render({ persistence: { movedTo } }))["moved-to"], movedTo);
 });
 
 test("null removes a parameter, and null or {} empties idlePods", () => {

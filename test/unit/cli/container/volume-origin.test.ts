@@ -1,6 +1,15 @@
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
 import { readContainer } from "../../../../src/cli/container/environment.js";
+import {
+  isFromOtherCluster,
+  judgeArrival,
+  readIdentity,
+  recordIdentity,
+} from "../../../../src/cli/container/kubernetes-origin.js";
 import { judgeVolume, type Origin } from "../../../../src/cli/container/volume-origin.js";
 
 const member: Origin = { nodeId: "a", host: "a.prod.svc", otherHosts: ["b.prod.svc"], hadPeers: true };
@@ -52,4 +61,31 @@ test("a member that never had a list of nodes waits under another name or advert
   assert.deepEqual([at("a.staging.svc"), at("0123456789ab")], ["unknown", "same"]);
   assert.equal(judge({ ...joined, host: "10.0.0.1" }, { HOST: "10.0.0.2" }), "unknown");
   assert.equal(judge({ ...joined, host: "10.0.0.1" }, { HOST: "10.0.0.2", MOVED_TO: "10.0.0.2" }), "moved");
+});
+
+test("a volume is from another Kubernetes cluster only if both the CA and the service account differ", (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "pg_replica-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const pgdata = join(directory, "node");
+  const identityOf = (authority: string, uid: string) => {
+    const claims = JSON.stringify({ "kubernetes.io": { serviceaccount: { uid } } });
+    writeFileSync(join(directory, "ca.crt"), authority);
+    writeFileSync(join(directory, "token"), `header.${Buffer.from(claims).toString("base64url")}.signature`);
+    return readIdentity(directory) ?? assert.fail();
+  };
+  assert.equal(readIdentity(directory), null);
+  // The first start, a rotation of the CA, and another installation of the release.
+  for (const identity of [identityOf("one", "1"), identityOf("two", "1"), identityOf("two", "2")]) {
+    assert.equal(isFromOtherCluster(pgdata, identity), false);
+    recordIdentity(pgdata, identity);
+  }
+  assert.equal(isFromOtherCluster(pgdata, identityOf("three", "3")), true);
+});
+
+test("a volume in another Kubernetes cluster accepts only an answer that names that cluster", () => {
+  const name = "kubernetes-3f9c0a17b2e4";
+  const verdictOf = (moved: string, copied: string) =>
+    judgeArrival({ name, account: "1" }, { PG_REPLICA_MOVED_TO: moved, PG_REPLICA_COPIED_TO: copied });
+  assert.deepEqual([verdictOf(name, ""), verdictOf("", name), verdictOf(name, name)], ["moved", "copied", "unknown"]);
+  for (const earlier of ["", "prod.svc", "kubernetes-000000000000"]) assert.equal(verdictOf(earlier, ""), "unknown");
 });
