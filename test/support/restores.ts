@@ -58,3 +58,8 @@ export async function losePrimary(cluster: DemoCluster): Promise<DemoNode> {
   await cluster.waitForPrimary(names(cluster).filter((name) => name !== primary.name));
   return primary;
 }
+
+/** Gives a database the catalog entry and the table of that release of pg_cron, with one active job. */
+export const cronSql = (version: string) => `CREATE EXTENSION tcn;
+  UPDATE pg_extension SET extname = 'pg_cron', extversion = '${version}' WHERE extname = 'tcn';
+  CREATE SCHEMA cron; CREATE TABLE cron.job AS SELECT true AS active`;

@@ -50,8 +50,8 @@ export async function runConfirmCopy(flags: ConfirmCopyFlags, terminal: Terminal
   const next = { nodeId, address, bindir: findNodeBindir(pgdata, flags.bindir) };
 
   terminal.print(`This copy of node "${nodeId}" becomes the only node of a new cluster at ${address}.`);
-  terminal.print("It gets new credentials. Its archiving, backups, hooks and subscriptions are turned off.");
-  terminal.print("Users' passwords, foreign servers and scheduled jobs stay as they are.");
+  terminal.print("It gets new credentials. Its archiving, backups, hooks, subscriptions and pg_cron are turned off.");
+  terminal.print("Users' passwords, foreign servers and other schedulers stay as they are.");
   const consent = { yes: flags.yes === true, dryRun: flags.dryRun === true };
   if (!(await isAgreed(terminal, "make this copy a cluster of its own", consent))) return;
   const saved = service && readPlan();

@@ -12,7 +12,7 @@ import { changeSettingsFile, parseSettings } from "../../postgres/formats/config
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { parkingPlace } from "../../postgres/replication/marker.js";
 import { detachSubscriptionsSql } from "../../postgres/replication/subscriptions.js";
-import { noJobs, withSocketDirectory } from "../../postgres/server/isolation.js";
+import { noJobs, stopOldCronJobsSql, withSocketDirectory } from "../../postgres/server/isolation.js";
 import { isolatedServer, runSingleUserSql, runTool, type SingleUser, ToolError } from "../../postgres/server/tools.js";
 import { forgetChosenTimeline } from "../../postgres/wal/chosen-timeline.js";
 import { emptyDirectory } from "../../storage/deletion.js";
@@ -59,11 +59,15 @@ export async function detachConfiguration(node: LocalNode, terminal: Terminal): 
   await turnOffCommands(node, terminal);
 }
 
+function hasCron(values: ReadonlyMap<string, string>): boolean {
+  const libraries = parseList(values.get("shared_preload_libraries") ?? "");
+  return libraries.some((library) => basename(library, ".so") === "pg_cron");
+}
+
 /** Returns those of `commands` that are on. Only pg_cron runs without being set. */
 function activeCommands(values: ReadonlyMap<string, string>): Record<string, string> {
-  const libraries = parseList(values.get("shared_preload_libraries") ?? "");
-  const hasCron = libraries.some((library) => basename(library, ".so") === "pg_cron");
-  const isOn = (name: string, off: string) => (values.get(name) ? values.get(name) !== off : hasCron && name in noJobs);
+  const isOn = (name: string, off: string) =>
+    values.get(name) ? values.get(name) !== off : hasCron(values) && name in noJobs;
   return Object.fromEntries(Object.entries(commands).filter(([name, off]) => isOn(name, off)));
 }
 
@@ -139,12 +143,11 @@ export async function detachDatabase(
   for (const name of ["standby.signal", "postmaster.pid"]) removeFileDurably(join(pgdata, name));
   if ((dataMajor(pgdata) ?? 0) < 15) await replayWithLibrary({ pgdata, configFile, bindir });
   const replicator = pg.escapeLiteral(node.settings.get("pg_replica.replication_user") ?? "");
+  const settings = [...replaySettings, "default_transaction_read_only=off", "search_path=pg_catalog"];
+  const copy = { pgdata, configFile, bindir, settings };
   await runSingleUserSql({
-    pgdata,
-    configFile,
-    bindir,
+    ...copy,
     database: databaseOf(node.advertiseDsn),
-    settings: [...replaySettings, "default_transaction_read_only=off", "search_path=pg_catalog"],
     statements: [
       detachSubscriptionsSql,
       // Delete the original's marker, which would outrank the new cluster's tokens.
@@ -153,5 +156,13 @@ export async function detachDatabase(
       `UPDATE pg_authid SET rolpassword = NULL WHERE NOT rolsuper AND (rolname = ${replicator} OR rolname ~ '^pgreplica_pooler_')`,
     ],
   });
+  if (hasCron(node.settings)) {
+    const database = node.settings.get("cron.database_name") ?? "postgres";
+    await runSingleUserSql({ ...copy, database, statements: [stopOldCronJobsSql] }).catch((error: unknown) => {
+      // Without its database, pg_cron has no jobs.
+      const lines = error instanceof ToolError ? error.lastLines : [];
+      if (!lines.some((line) => /database ".*" does not exist/.test(line))) throw error;
+    });
+  }
   forgetChosenTimeline(pgdata);
 }

@@ -10,5 +10,20 @@
 export const disableSubscriptionsSql =
   "UPDATE pg_catalog.pg_subscription SET subenabled = false WHERE subenabled RETURNING subname::text AS name";
 
-/** For a copy. It also clears the slot names, because DROP SUBSCRIPTION would drop the original's slot. */
-export const detachSubscriptionsSql = "UPDATE pg_catalog.pg_subscription SET subenabled = false, subslotname = NULL";
+/** No such service is defined, so libpq refuses to connect. The rest of the connection string is kept. */
+const detached = "service=detached_copy";
+
+/** The last case ends an empty value, which would otherwise take what follows for its own. */
+const detachedConninfo = [
+  `CASE WHEN strpos(subconninfo, '${detached}') > 0 THEN subconninfo`,
+  `WHEN subconninfo ~ '^postgres(ql)?://.*[?].' THEN rtrim(subconninfo, '&') || '&${detached}'`,
+  `WHEN subconninfo ~ '^postgres(ql)?://' THEN rtrim(subconninfo, '?') || '?${detached}'`,
+  `WHEN subconninfo !~ '(^|[[:space:]])[a-z_]+ *=[[:space:]]*$' THEN subconninfo || ' ${detached}'`,
+  `ELSE subconninfo || ''''' ${detached}' END`,
+].join(" ");
+
+/**
+ * For a copy. DROP SUBSCRIPTION would drop the original's slot, so the slot names are cleared. Even then it would connect,
+ * and drop the slots of the tables whose initial copy is unfinished.
+ */
+export const detachSubscriptionsSql = `UPDATE pg_catalog.pg_subscription SET subenabled = false, subslotname = NULL, subconninfo = ${detachedConninfo}`;

@@ -34,6 +34,13 @@ export const noWorkers: Settings = { max_worker_processes: "0" };
 /** Stops the jobs of pg_cron 1.6 or later, in a server that needs its workers. pg_cron reads cron.max_running_jobs = 0 as 1. */
 export const noJobs: Settings = { "cron.launch_active_jobs": "off" };
 
+/** Earlier releases of pg_cron have no such setting, so their jobs are made inactive. The table's trigger would need the library. */
+export const stopOldCronJobsSql = [
+  "DO $$ BEGIN IF EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname = 'pg_cron' AND extversion ~ '^1[.][1-5]([.-]|$)') THEN",
+  "SET LOCAL session_replication_role = replica; UPDATE cron.job SET active = false WHERE active;",
+  "END IF; END $$",
+].join(" ");
+
 /** For a node's own data, whose WAL a rewind or a rollback needs. */
 export const allWalKept: Settings = { wal_keep_size: "1000000" };
 

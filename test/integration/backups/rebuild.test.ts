@@ -15,7 +15,7 @@ import { findPlace, Server } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
-import { subscriptionSql } from "../../support/restores.js";
+import { cronSql, subscriptionSql } from "../../support/restores.js";
 
 withMachines("setup --restore", () => {
   const shared = temporaryDirectory();
@@ -54,6 +54,7 @@ withMachines("setup --restore", () => {
       `printf '%s\\n' "lock_timeout = 77s" "archive_cleanup_command = 'true'" > /etc/tuning.conf
       echo "include '/etc/tuning.conf'" >> ${await a.sql("SHOW config_file")}`,
     );
+    await a.sql(cronSql("1.4-1"));
     await a.run(`pg_replica backup setup ${repository} --yes`);
     await a.sql(`CREATE TABLE orders AS SELECT 42 AS id; CREATE VIEW own AS TABLE pg_replica.token;
       SELECT pg_create_restore_point('before the mistake')`);
@@ -83,8 +84,8 @@ withMachines("setup --restore", () => {
 
     await d.run(`pg_replica restore --into /tmp/copy ${repository}`);
     const inCopy = await d.run(`cd /tmp; runuser -u postgres -- sh -ec "pg_ctl -s -D copy/data promote
-      psql -XAtq -h /tmp/copy -c 'SHOW cron.launch_active_jobs' -c 'DROP SUBSCRIPTION feed'; pg_ctl -s -D copy/data stop"`);
-    assert.deepEqual([inCopy, await slot()], ["off", position]);
+      psql -XAtq -h /tmp/copy -c 'SHOW cron.database_name' -c 'DROP SUBSCRIPTION feed'; pg_ctl -s -D copy/data stop"`);
+    assert.deepEqual([inCopy, await slot()], ["template0", position]);
 
     const undecided = `pg_replica setup --yes --restore ${repository}`;
     assert.match(await d.run(undecided, { status: 2 }), /add --without-backups.*add --replace-original/s);
@@ -95,6 +96,7 @@ withMachines("setup --restore", () => {
       await d.sql(`${subscriptionSql}; SHOW archive_mode; SELECT current_setting('pg_replica.on_role_change') = ''`),
       "false\noff\nt",
     );
+    assert.equal(await d.sql("TABLE cron.job"), "f");
     assert.equal(await d.sql("SHOW archive_cleanup_command; DROP SUBSCRIPTION feed"), "");
     assert.equal(await slot(), position);
     const takeOver = `pg_replica backup setup ${repository} --yes`;
@@ -111,7 +113,7 @@ withMachines("setup --restore", () => {
     const token = tokenIn(await b.run(`${restore} --to 'before the mistake'`));
     assert.equal(await b.sql(`${subscriptionSql}; SHOW pg_replica.on_role_change`), "false feed\ntrue");
     assert.equal(await b.sql("TABLE orders; SHOW work_mem; SELECT count(*) FROM own"), "42\n7MB\n1");
-    assert.equal(await b.sql("SHOW lock_timeout"), "77s");
+    assert.equal(await b.sql("SHOW lock_timeout; TABLE cron.job"), "77s\nt");
     assert.match(await b.run("pg_replica config show"), /name: shop/);
     await b.waitForCommand("pg_replica backup list", /(full.*){2}/s);
     await b.waitForCommand("pg_replica doctor || true", /subscription "feed" is disabled/);

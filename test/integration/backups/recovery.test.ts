@@ -19,6 +19,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import pg from "pg";
 import { detachDatabase } from "../../../src/cli/setup/detach-copy.js";
 import { renderConfig } from "../../../src/features/backups/adapters/config-file.js";
 import { listContents } from "../../../src/features/backups/state/listing.js";
@@ -47,6 +48,7 @@ import { signalUnlessGone } from "../../../src/postgres/os/processes.js";
 import { runSingleUserRecovery } from "../../../src/postgres/server/tools.js";
 import { account, bindir, major, runTool, temporaryDirectory } from "../../harness/installation.js";
 import { findPlace, Server } from "../../harness/server.js";
+import { cronSql } from "../../support/restores.js";
 import { fakeTerminal } from "../../unit/cli/fake-agent.js";
 import "../../support/pgbackrest.js";
 import { ActiveServer } from "./active-server.js";
@@ -441,6 +443,45 @@ test("a repository that fails during replay is not taken for the end of the arch
   writeFileSync(join(archive, last.sort().at(-1) ?? ""), "damaged");
   const options = { directory, tablespaces, bindir, willArchive: false };
   await assert.rejects(recoverCopy(repository, planned, options), /recovery failed/);
+});
+
+test("a copy runs no job of an old pg_cron, and drops no slot of a table's initial copy", async (t) => {
+  const [publisher, copy] = [new Server(await findPlace()), new Server(await findPlace())];
+  t.after(() => Promise.all([publisher.destroy(), copy.destroy()]));
+  for (const one of [publisher, copy]) {
+    await (await one.initdb([], { wal_level: "logical" })).start();
+    await one.query("CREATE TABLE feed (id int); CREATE PUBLICATION feed FOR TABLE feed");
+  }
+  const uri = `postgresql://postgres@${encodeURIComponent(publisher.directory)}:${publisher.port}/postgres`;
+  const strings = [publisher.dsn, `${publisher.dsn} password=`, uri, `${uri}?sslmode=disable`];
+  for (const [at, text] of strings.entries()) {
+    const connection = pg.escapeLiteral(text);
+    await copy.query(
+      `CREATE SUBSCRIPTION s${at} CONNECTION ${connection} PUBLICATION feed WITH (enabled = false, create_slot = false)`,
+    );
+  }
+  const slots = await copy.query<{
+    name: string;
+  }>(`SELECT concat_ws('_', 'pg', srsubid, 'sync', srrelid, system_identifier) AS name
+    FROM pg_subscription_rel, pg_control_system()`);
+  for (const { name } of slots) await publisher.query(`SELECT pg_create_physical_replication_slot('${name}')`);
+  await copy.query(cronSql("1.5"));
+  await copy.stop();
+
+  const node = { pgdata: copy.pgdata, configFile: join(copy.pgdata, "postgresql.conf"), advertiseDsn: copy.dsn };
+  for (const database of ["missing", "postgres"]) {
+    const settings = new Map(Object.entries({ shared_preload_libraries: "pg_cron", "cron.database_name": database }));
+    await detachDatabase({ ...node, settings }, bindir);
+  }
+  await copy.start();
+  assert.equal(await copy.value("TABLE cron.job"), false);
+  const endings = [" ", "'' ", "?", "&"].map((separator) => `${separator}service=detached_copy`);
+  assert.deepEqual(
+    await copy.value("SELECT array_agg(subconninfo ORDER BY subname) FROM pg_subscription"),
+    strings.map((text, at) => text + endings[at]),
+  );
+  for (const at of strings.keys()) await copy.query(`DROP SUBSCRIPTION s${at}`);
+  assert.equal(await publisher.value("SELECT count(*)::int FROM pg_replication_slots"), strings.length);
 });
 
 test("a copy with a subscription, a scheduler and an archiver stays silent in every private server", async (t) => {

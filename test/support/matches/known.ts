@@ -96,6 +96,7 @@ export const messages: Readonly<Record<string, readonly Known[]>> = {
     "unrecognized configuration parameter",
     'unrecognized configuration parameter "',
     // Start and recovery
+    { text: '" does not exist', as: 'database "%s" does not exist' },
     "being used by",
     "cannot connect to invalid database",
     "could not",
@@ -204,6 +205,7 @@ export const otherMessages: Readonly<Record<string, readonly string[]>> = {
     "CN=pg_replica CA",
     "commits that the upstream made after",
     "drain timed out",
+    "exited with status 124",
     "exited with status 126",
     "exited with status 127",
     "exited with status 255",

@@ -19,7 +19,7 @@ import { lastConfigFile } from "../../../postgres/config/settings.js";
 import { changeSettings } from "../../../postgres/formats/config-file.js";
 import { findBinaries } from "../../../postgres/generation/binaries.js";
 import { detachSubscriptionsSql } from "../../../postgres/replication/subscriptions.js";
-import { isolation, noJobs } from "../../../postgres/server/isolation.js";
+import { isolation } from "../../../postgres/server/isolation.js";
 import { runTool } from "../../../postgres/server/tools.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
 import { nodeRepository, type Repository } from "../../backups/adapters/config-file.js";
@@ -166,7 +166,8 @@ async function startReadOnly(home: string, bindir: string, libraries: string): P
   const settings = {
     ...(await recordedSettings(directory, bindir)),
     ...isolation,
-    ...noJobs,
+    // No release of pg_cron can run jobs from a database that it cannot enter, should the operator promote the copy.
+    "cron.database_name": "template0",
     unix_socket_directories: `"${home}"`,
     port: "5432",
     shared_preload_libraries: libraries,

@@ -20,6 +20,7 @@ import { readStartSettings } from "../../../postgres/config/start-settings.js";
 import { changeSettings, changeSettingsFile, parseSettings } from "../../../postgres/formats/config-file.js";
 import { parkingPlace } from "../../../postgres/replication/marker.js";
 import { detachSubscriptionsSql } from "../../../postgres/replication/subscriptions.js";
+import { stopOldCronJobsSql } from "../../../postgres/server/isolation.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
 import { secretsDirectory } from "../../../storage/secrets.js";
@@ -162,7 +163,7 @@ export function restoreDatabase(
         await forgetOldCluster(copy);
         // Even the whole archive may lack the last commits that the original has confirmed to a publisher.
         if (request.continuesBackups) disabled.push(...(await disableSubscriptions(copy)));
-        else await copy.query(detachSubscriptionsSql);
+        else await detachCopy(copy);
       },
     }).finally(() => bar.end());
     for (const warning of [...warnings, ...disabled]) terminal.note(`warning: ${warning}`);
@@ -182,11 +183,19 @@ export function restoreDatabase(
   });
 }
 
+async function databasesOf(copy: RestoredCopy): Promise<string[]> {
+  const sql = "SELECT datname AS name FROM pg_database WHERE datallowconn AND datconnlimit <> -2";
+  return (await copy.query<{ name: string }>(sql)).map(({ name }) => name);
+}
+
+async function detachCopy(copy: RestoredCopy): Promise<void> {
+  await copy.query(detachSubscriptionsSql);
+  for (const name of await databasesOf(copy)) await copy.query(stopOldCronJobsSql, [], name);
+}
+
 /** The old cluster's marker would outrank the new cluster's tokens. Dropping the extension would lose what depends on it. */
 async function forgetOldCluster(copy: RestoredCopy): Promise<void> {
-  for (const { name } of await copy.query<{ name: string }>(
-    "SELECT datname AS name FROM pg_database WHERE datallowconn AND datconnlimit <> -2",
-  )) {
+  for (const name of await databasesOf(copy)) {
     const installed = await copy.query("SELECT FROM pg_extension WHERE extname = 'pg_replica'", [], name);
     if (installed.length > 0) await copy.query("COMMENT ON FUNCTION pg_replica._mark(text) IS NULL", [], name);
   }
