@@ -29,6 +29,7 @@ import { archiveNow } from "../../../src/features/backups/tasks/archive-now.js";
 import { catalogName, recordDamage } from "../../../src/features/backups/tasks/catalog.js";
 import { readContents } from "../../../src/features/backups/tasks/contents.js";
 import { workDirectory } from "../../../src/features/backups/tasks/fetch-script.js";
+import { doubtAnnotation } from "../../../src/features/backups/tasks/info.js";
 import type { BackupNode } from "../../../src/features/backups/tasks/node.js";
 import { pgbackrest } from "../../../src/features/backups/tasks/pgbackrest.js";
 import { planRestore } from "../../../src/features/backups/tasks/plan-restore.js";
@@ -36,6 +37,7 @@ import { type RestoredCopy, recoverCopy } from "../../../src/features/backups/ta
 import { restoreFiles } from "../../../src/features/backups/tasks/restore.js";
 import { verifyBackup } from "../../../src/features/backups/tasks/verify.js";
 import { runRestoreInto } from "../../../src/features/restore/cli/into.js";
+import { type StageOptions, stageBackup } from "../../../src/features/restore/tasks/stage.js";
 import { runPgUpgrade } from "../../../src/features/upgrade/tasks/pg-upgrade.js";
 import { createCluster, tryStart } from "../../../src/features/upgrade/tasks/scratch-cluster.js";
 import { runStatements } from "../../../src/features/upgrade/tasks/single-user.js";
@@ -360,6 +362,19 @@ test("a backup that a transaction with many subtransactions spans is restored to
     assert.deepEqual(await restore(target, read, undefined, undefined, 7), expected);
 });
 
+test("a backup with doubtful databases is restored only by name, unless there is an earlier one", async (t) => {
+  const labels = (await readContents(repository)).databases.flatMap(({ backups }) => backups.map(({ label }) => label));
+  const annotate = (label: string, text: string) =>
+    pgbackrest(repository, ["annotate", `--set=${label}`, `--annotation=${doubtAnnotation}=${text}`]);
+  const { label } = (await plan("latest")).backup;
+  t.after(async () => {
+    for (const one of labels) await annotate(one, "");
+  });
+  for (const one of labels) await annotate(one, "shop may be wrong");
+  await assert.rejects(plan("latest"), { message: /shop may be wrong/, hint: new RegExp(`--backup ${label}`) });
+  assert.equal((await plan("latest", undefined, label)).backup.label, label);
+});
+
 test("a missing segment that the backup needs is named", async (t) => {
   const planned = await plan("latest");
   const archive = join(root, `repo/archive/main/${planned.major}-1/0000000400000000`);
@@ -372,7 +387,7 @@ test("a missing segment that the backup needs is named", async (t) => {
   await assert.rejects(recovery, new RegExp(`WAL segment ${name} is missing or damaged`));
 });
 
-test("a restore warns if it ends at damaged WAL in the last segment, and no later time is listed", async () => {
+test("a restore warns if it ends at damaged WAL in the last segment, and no later time is listed", async (t) => {
   await server.query("SELECT pg_logical_emit_message(true, 'test', 'to be overwritten')");
   const path = join("pg_wal", String(await server.value("SELECT pg_walfile_name(pg_current_wal_lsn())")));
   // The server would write the last page again.
@@ -384,6 +399,20 @@ test("a restore warns if it ends at damaged WAL in the last segment, and no late
     assert.match(await warningsOf(copy), /before the end of the archive, because the WAL after that is damaged/);
     assert.deepEqual(await rowsOf(copy), [1, 4, 5, 6]);
     return copy.reached.lsn;
+  });
+  // A cluster is not replaced with less than its operator was promised.
+  const pgdata = join(root, "node");
+  mkdirSync(pgdata);
+  const staging = {
+    pgdata,
+    stateDir: pgdata,
+    bindir,
+    signal: t.signal,
+    keepsAllCommits: true,
+    progress: () => undefined,
+  };
+  await assert.rejects(stageBackup(repository, await plan("latest"), staging as unknown as StageOptions), {
+    message: new RegExp(`the archived WAL after ${lsn} is damaged`),
   });
   await recordDamage(repository, { timeline: 4, lsn });
   const { recoverable, warnings } = listContents(await readContents(repository));

@@ -179,11 +179,23 @@ scenario("a backup names a database that was copied during it from a template th
   const listed = await pgReplica(cluster, "a", "backup", "list");
   assert.match(listed.out + listed.err, doubt);
   await doctorReports(cluster, doubt);
-  const copy = join(directory, "copy");
-  const restored = await pgReplica(cluster, "a", "restore", "--into", copy, "--bindir", cluster.bindir);
-  assert.equal(restored.code, 0, restored.err);
-  await runTool("pg_ctl", ["-D", join(copy, "data"), "-m", "immediate", "stop"]);
-  assert.match(restored.err, doubt);
+  const restore = async (name: string, ...args: string[]) => {
+    const copy = join(directory, name);
+    const restored = await pgReplica(cluster, "a", "restore", "--into", copy, "--bindir", cluster.bindir, ...args);
+    assert.equal(restored.code, 0, restored.err);
+    const later = await psql(
+      cluster,
+      `host=${copy} port=5432 user=postgres dbname=copied`,
+      "SELECT to_regclass('later') IS NULL",
+    );
+    await runTool("pg_ctl", ["-D", join(copy, "data"), "-m", "immediate", "stop"]);
+    return { err: restored.err, isRight: later.out === "t" };
+  };
+  const fromEarlier = await restore("copy");
+  assert.ok(fromEarlier.isRight);
+  assert.doesNotMatch(fromEarlier.err, doubt);
+  const label = /in a restore of backup (\S+),/.exec(listed.out + listed.err)?.[1] ?? "";
+  assert.match((await restore("doubtful", "--backup", label)).err, doubt);
 });
 
 scenario("a damaged page is reported, and the last sound backup stays", async (cluster) => {

@@ -10,25 +10,22 @@ import { formatLsn, parseLsn } from "../../../control/values/lsn.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
 import { segmentName } from "../../../postgres/formats/wal-chain.js";
 import type { Repository } from "../adapters/config-file.js";
-import {
-  backupsOn,
-  type History,
-  type RepositoryContents,
-  segmentAt,
-  segmentStart,
-  timelineOfSegment,
-} from "../state/contents.js";
+import { backupsOn, type History, segmentAt, segmentStart, timelineOfSegment } from "../state/contents.js";
+import { BackupError } from "../state/errors.js";
+import { describeDoubt } from "../state/listing.js";
 import { choosePlan, type RestorePlan, type Stop, unreachable } from "../state/plan.js";
 import type { RestoreTarget, Wish } from "../state/target.js";
 import { withScratch } from "./archive-files.js";
 import type { ArchiveListings } from "./archive-listing.js";
-import { type ReadOptions, readContents } from "./contents.js";
+import { type Contents, type ReadOptions, readContents } from "./contents.js";
 import { pgbackrest, requireAnswer } from "./pgbackrest.js";
 import { dumpRecords } from "./wal-records.js";
 
 export interface PlanOptions extends ReadOptions, Omit<Wish, "target"> {
   /** The timeline of the cluster's last primary. */
   readonly presentTimeline?: number | undefined;
+  /** Take the newest backup even if it has doubtful databases. Naming a backup does so too. */
+  readonly allowDoubtful?: boolean;
   /** Any copy of the database, and its binaries. Only the search for a restore point needs them. */
   readonly pgdata: string;
   readonly bindir: string;
@@ -59,7 +56,10 @@ export async function planRestore(
     throw unreachable(target, `the archive has no WAL of timeline ${timeline}`);
   }
   const planTo = async (stop: Stop, history = chosen) => {
-    const plan = await contents.listings.ask(() => choosePlan(contents, stop, Date.now(), history, label));
+    const from = (start?: string) =>
+      contents.listings.ask(() => choosePlan(contents, stop, Date.now(), history, start));
+    const newest = await from(label);
+    const plan = label !== undefined || options.allowDoubtful ? newest : await avoidDoubtful(contents, newest, from);
     if (options.allowOtherArchitecture !== true) requireOwnArchitecture(contents, plan, target);
     return plan;
   };
@@ -83,8 +83,28 @@ export async function planRestore(
   throw unreachable(target, "it is not in the WAL of this major version", `${hint} ${earlier}`);
 }
 
+/** Replay from an earlier backup copies those databases correctly. @throws BackupError */
+async function avoidDoubtful(
+  contents: Contents,
+  plan: RestorePlan,
+  from: (label: string) => Promise<RestorePlan>,
+): Promise<RestorePlan> {
+  const { label } = plan.backup;
+  const doubts = new Map(contents.databases.flatMap(({ doubts = [] }) => [...doubts]));
+  const doubt = doubts.get(label);
+  if (doubt === undefined) return plan;
+  const history = await contents.historyOf(plan.timeline);
+  const labels = history === undefined ? [] : backupsOn(history).map((backup) => backup.label);
+  const earlier = labels.slice(0, labels.indexOf(label)).findLast((other) => !doubts.has(other));
+  const refusal = unreachable(plan.stop, describeDoubt(label, doubt), `To accept that, add --backup ${label}.`);
+  if (earlier === undefined) throw refusal;
+  return from(earlier).catch((error: unknown) => {
+    throw error instanceof BackupError && error.code === "unreachable-target" ? refusal : error;
+  });
+}
+
 /** @throws BackupError */
-function requireOwnArchitecture({ databases }: RepositoryContents, plan: RestorePlan, target: RestoreTarget): void {
+function requireOwnArchitecture({ databases }: Contents, plan: RestorePlan, target: RestoreTarget): void {
   const { label } = plan.backup;
   const [other] = databases.flatMap(({ architectures }) => architectures?.get(label) ?? []);
   const own = architectureOf(machine());

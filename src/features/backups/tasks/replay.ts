@@ -257,7 +257,7 @@ export class Replay {
   }
 }
 
-const damagedHint = "Choose a target before that position, and take a new backup if the cluster is running.";
+export const damagedHint = "Choose a target before that position, and take a new backup if the cluster is running.";
 
 function describeMissingLibrary({ major }: RestorePlan): string {
   return `pg_replica is not installed for PostgreSQL ${major}, so replay could not remove files that a crash may have left in the backup`;

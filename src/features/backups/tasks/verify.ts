@@ -38,7 +38,7 @@ export async function verifyBackup(
   const { signal, onPercent } = request;
   const clusterId = await clusterIdOf({ stateDir });
   // The checks read only B-tree indexes, which are the same on every architecture.
-  const options = { pgdata, bindir, signal, clusterId, allowOtherArchitecture: true };
+  const options = { pgdata, bindir, signal, clusterId, allowOtherArchitecture: true, allowDoubtful: true };
   const plan = await planRestore(repository, { kind: "latest" }, options);
   if (plan.systemIdentifier !== server.systemIdentifier) {
     throw new BackupError("unreachable-target", "there is no backup since the last major upgrade");

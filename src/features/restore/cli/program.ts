@@ -5,7 +5,6 @@ import { CliError } from "../../../cli/errors.js";
 import {
   agentOf,
   changeOf,
-  otherArchitectureOption,
   type TimedFlags,
   withChange,
   withFormat,
@@ -37,7 +36,7 @@ function addRestoreCommand(program: Command, terminal: Terminal): void {
   withChange(withTarget(withFormat(addIntoOptions(withRestoreTarget(restore)))))
     .option("--node <name>", "node that restores the data and becomes the primary (default: the last primary)")
     .option("--overwrite <standby>", "restore over that standby's data, if there is no room for a second copy")
-    .addOption(otherArchitectureOption)
+    .option("--allow-other-architecture", "accept a backup from another CPU architecture, on which some indexes depend")
     .option("--timeout <seconds>", "how long to wait for a node without progress", seconds(1, 3600), 120)
     .action(async (flags: RestoreFlags) => {
       const { into, to, node, repo, overwrite } = flags;
