@@ -1,8 +1,9 @@
 /** Checks that an existing database can become the first primary of a new cluster. Shared by `init` and `setup`. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { effectiveTags } from "../../control/state/queries.js";
+import { parseRoleTags } from "../../control/state/tags.js";
 import { type Configured, readOwnSetting } from "../../postgres/config/settings.js";
-import { parseBoolean, parseList } from "../../postgres/config/start-settings.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
 import { CliError } from "../errors.js";
 
@@ -16,11 +17,7 @@ export function isStandby(pgdata: string): boolean {
 }
 
 export function isNeverPromoted(tags: string): boolean {
-  return parseList(tags).some((tag) => {
-    const [name, value = "on"] = tag.split("=").map((part) => part.trim());
-    if (name === "nofailover" || name === "novote") return parseBoolean(value) === true;
-    return name === "failover_priority" && Number(value) === 0;
-  });
+  return effectiveTags(parseRoleTags(tags)).nofailover;
 }
 
 /** @param set the parameters given with --set */

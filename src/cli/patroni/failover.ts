@@ -1,6 +1,8 @@
 /** Converts Patroni's timeouts and synchronous mode. */
 import { parseBoolean } from "../../control/config/parameters.js";
 import type { QuorumPolicy } from "../../control/state/policy.js";
+import { effectiveTags } from "../../control/state/queries.js";
+import { parseRoleTags } from "../../control/state/tags.js";
 import { parseBytes, parseDurationMs } from "../../control/values/quantity.js";
 import { parsed, wholeNumber } from "./parsed.js";
 import type { Entry } from "./source.js";
@@ -61,7 +63,7 @@ export function quorumRules(
 }
 
 export function canConfirm(parameters: Readonly<Record<string, unknown>>): boolean {
-  const tags = String(parameters["pg_replica.tags"] ?? "").split(", ");
+  const { nofailover, nosync } = effectiveTags(parseRoleTags(String(parameters["pg_replica.tags"] ?? "")));
   const isDelayed = Number.parseFloat(String(parameters.recovery_min_apply_delay)) > 0;
-  return !isDelayed && !tags.some((tag) => /^(nosync|nofailover|failover_priority=0|replicatefrom=.*)$/.test(tag));
+  return !isDelayed && !nofailover && !nosync;
 }

@@ -5,7 +5,7 @@ import { modeParameter } from "../config/parameters.js";
 import { strongestSet } from "../failover/quorum/sync-set.js";
 import type { QuorumPolicy } from "../state/policy.js";
 import { effectiveTags, majorityOf } from "../state/queries.js";
-import type { Tags } from "../state/tags.js";
+import { parseRoleTags, type Tags } from "../state/tags.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
 import { hasVote, healthyPrimary, streamsWithoutConnections, whyNotPromoted } from "../view/progress.js";
 
@@ -141,17 +141,9 @@ function withConfig(before: NodeView, differences: readonly Difference[]): NodeV
   return { ...view, members, policies: { quorum } };
 }
 
-/** Reads only the tags that keep a node from confirming commits. The extension has checked the list. */
 function withTagList({ replicatefrom: _, ...tags }: Tags, list: string): Tags {
-  const entries = list.split(",").map((entry) => entry.replace(/\s/g, ""));
-  const has = (name: string) => entries.some((entry) => new RegExp(`^${name}(=(true|on))?$`).test(entry));
-  return effectiveTags({
-    ...tags,
-    nofailover: has("nofailover") || tags.delayed === true,
-    nosync: has("nosync") || has("replicatefrom=.+"),
-    novote: has("novote"),
-    failoverPriority: has("failover_priority=0+") ? 0 : 100,
-  });
+  const listed = parseRoleTags(list);
+  return effectiveTags({ ...tags, ...listed, nofailover: listed.nofailover || tags.delayed === true });
 }
 
 /** Describes the risks of putting node `name` in maintenance and stopping it. */

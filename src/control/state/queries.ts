@@ -60,7 +60,7 @@ export function isElectable(member: Member | undefined): member is Member {
  * Returns the tags that a node publishes, including the implied ones. The rule cannot be part of `isElectable`,
  * which runs when commands are applied and must give the same answer in every release.
  */
-export function effectiveTags(tags: Tags): Tags {
+export function effectiveTags<T extends Omit<Tags, "noloadbalance">>(tags: T): T {
   const nofailover = tags.nofailover || tags.failoverPriority === 0 || tags.novote === true;
   return { ...tags, nofailover, nosync: tags.nosync || tags.replicatefrom !== undefined };
 }

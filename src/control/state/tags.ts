@@ -29,3 +29,24 @@ export const tagNames = Object.keys(tagsSchema.entries);
 export function knownTags(tags: Readonly<Record<string, unknown>>): unknown {
   return Object.fromEntries(Object.entries(tags).filter(([name]) => tagNames.includes(name)));
 }
+
+/** Reads from a value of pg_replica.tags those that keep a node from being promoted or confirming commits. The extension validates it. */
+export function parseRoleTags(
+  list: string,
+): Pick<Tags, "nofailover" | "nosync" | "novote" | "failoverPriority" | "replicatefrom"> {
+  const values = new Map(
+    list.split(",").map((entry) => {
+      const [name, value = "on"] = entry.split("=").map((part) => part.trim());
+      return [name, value];
+    }),
+  );
+  const has = (name: string) => ["on", "true"].includes(values.get(name) ?? "off");
+  const replicatefrom = values.get("replicatefrom");
+  return {
+    nofailover: has("nofailover"),
+    nosync: has("nosync"),
+    novote: has("novote"),
+    failoverPriority: Number(values.get("failover_priority") ?? 100),
+    ...(replicatefrom !== undefined && { replicatefrom }),
+  };
+}
