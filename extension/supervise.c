@@ -3,6 +3,7 @@
  *
  * It runs prepare before each start, and restarts the server whenever it exits.  SIGTERM and SIGINT request a fast
  * shutdown, whose time limits the agent enforces; SIGQUIT requests an immediate one.  SIGHUP is passed on.
+ * The agent sends SIGUSR1 before it stops the server for a restart, which then follows without the restart delay.
  *
  * Options are parsed only by the pg_replica command, which turns them into a plan (src/cli/service/supervise.ts):
  *
@@ -82,6 +83,7 @@ static int	log_fd = STDERR_FILENO;
 static pid_t child = 0;
 static bool child_is_server = false;
 static bool stopping = false;
+static bool restart_requested = false;
 
 static void
 __attribute__((noreturn, format(printf, 1, 2)))
@@ -294,6 +296,7 @@ run_child(Words program, Words arguments, bool is_server)
 		}
 		if (number == SIGHUP || (number == SIGQUIT && is_server))
 			kill(child, number);
+		restart_requested |= number == SIGUSR1 && is_server;
 		if (is_stop(number) && !stopping)
 		{
 			stopping = true;
@@ -374,6 +377,7 @@ supervise(const Plan *plan)
 {
 	int			quick_ends = 0;
 	struct rlimit files;
+	char		own_pid[16];
 
 	if (plan->log_file[0] != '\0' && (log_fd = open(plan->log_file, O_WRONLY | O_APPEND | O_CREAT, 0600)) < 0)
 		fatal("could not open log file \"%s\": %s", plan->log_file, strerror(errno));
@@ -384,6 +388,8 @@ supervise(const Plan *plan)
 		(void) setrlimit(RLIMIT_NOFILE, &files);
 	}
 	setenv("PG_REPLICA_FOLLOWS_BINDIR", "1", 1);
+	snprintf(own_pid, sizeof(own_pid), "%d", (int) getpid());
+	setenv("PG_REPLICA_SUPERVISE_PID", own_pid, 1);
 
 	while (!stopping)
 	{
@@ -403,7 +409,11 @@ supervise(const Plan *plan)
 			run_server(plan);
 		/* One quick exit is normal, since a rejoin stops the server at once.  Repeated ones cause a backoff. */
 		quick_ends = now_ms() - began_ms >= STABLE_MS ? 0 : quick_ends + 1;
-		pause_for(restart_delay(plan->delay_ms, quick_ends), true);
+		if (restart_requested && quick_ends <= 1 && !stopping)
+			say("restarting the server at once, as its agent has requested");
+		else
+			pause_for(restart_delay(plan->delay_ms, quick_ends), true);
+		restart_requested = false;
 	}
 
 	/*

@@ -151,6 +151,8 @@ export interface StateStore {
 /** The local server's processes and files. Unlike `LocalServer`, this works while the server is stopping or down. */
 export interface Postmaster {
   stop(mode: "fast" | "immediate"): void;
+  /** Call before `stop`, if no failover follows with which the next start could compete. */
+  skipRestartDelay?(): void;
   /** Resolves with false if the server is not running. */
   reload(): Promise<boolean>;
   /** A value that changes at each start of the server. */

@@ -177,6 +177,13 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
         .stopServer(pgdata, mode, postmasterPid)
         .catch((error: unknown) => log.warning(`could not stop the server: ${describeError(error)}`));
     },
+    skipRestartDelay() {
+      try {
+        postmaster.skipRestartDelay(postmasterPid);
+      } catch (error) {
+        log.warning(`could not signal pg_replica supervise: ${describeError(error)}`);
+      }
+    },
     reload: () => postmaster.reloadServer(pgdata, postmasterPid),
     runId: () => postmaster.serverRunOf(pgdata),
     isStopping: postmaster.stoppingPoll(pgdata),

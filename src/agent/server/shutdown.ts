@@ -29,7 +29,10 @@ export interface ShutdownOptions extends NodeContext {
   readonly lease: Pick<LeaseKeeper, "forget">;
   readonly link: Pick<Link, "expire">;
   readonly store: Pick<StateStore, "writeFile">;
-  readonly postmaster: Pick<Postmaster, "stop" | "waitForShutdownCheckpoint" | "endBackends" | "shutdownProgress">;
+  readonly postmaster: Pick<
+    Postmaster,
+    "stop" | "skipRestartDelay" | "waitForShutdownCheckpoint" | "endBackends" | "shutdownProgress"
+  >;
 }
 
 export type RecloneTerms = Pick<
@@ -107,6 +110,7 @@ export class Shutdown {
    */
   restart(consumers: readonly number[] = []): void {
     this.#status.leaving = true;
+    this.#options.postmaster.skipRestartDelay?.();
     this.#begin("restart", "fast", consumers);
     this.#announce("restart");
   }

@@ -34,7 +34,12 @@ export function addServiceCommands(program: Command, terminal: Terminal): void {
     program.command("supervise").description("run the server in the foreground and restart it when it exits"),
   )
     .addOption(configFileOption)
-    .option("--restart-delay-ms <ms>", "delay before each restart", milliseconds(0, 60_000), defaultRestartDelayMs)
+    .option(
+      "--restart-delay-ms <ms>",
+      "delay before a restart that was not requested",
+      milliseconds(0, 60_000),
+      defaultRestartDelayMs,
+    )
     .option("--log <file>", "append the server's output to this file")
     .action(superviseNode);
   addWitness(program);

@@ -15,7 +15,7 @@ import { ControlFileError, readControlFile } from "../formats/control-file.js";
 import { segmentName } from "../formats/wal-chain.js";
 import { recordEnd } from "../formats/wal-page.js";
 import { lengthBytes, recordLength } from "../formats/wal-record.js";
-import { serversIn, signalUnlessGone, titleOf } from "../os/processes.js";
+import { serversIn, signalUnlessGone, statFields, titleOf } from "../os/processes.js";
 
 const signals = { fast: "SIGINT", immediate: "SIGQUIT", reload: "SIGHUP" } as const;
 
@@ -158,6 +158,13 @@ function runsIn(pid: number, pgdata: string): boolean {
     if (code === "ENOENT" || code === "ESRCH") return false;
     throw new ServerError("SERVER_PROCESS", `process ${pid} cannot be checked: ${describeError(error)}`);
   }
+}
+
+/** Has `supervise` start the server again as soon as it has exited. Does nothing under another service manager. */
+export function skipRestartDelay(postmasterPid: number): void {
+  const parent = statFields(postmasterPid)?.[1];
+  if (parent !== undefined && parent === process.env.PG_REPLICA_SUPERVISE_PID)
+    signalUnlessGone(Number(parent), "SIGUSR1");
 }
 
 /** False for a process that is stopped, traced, busy, waiting for a disk or gone. */

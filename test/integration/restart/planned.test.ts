@@ -111,6 +111,7 @@ scenario("a restart is scheduled, shown, canceled and carried out", async (clust
   const pid = node.postmasterPid();
   assert.equal(await send("POST", { schedule: new Date(Date.now() + 3000).toISOString(), role: "replica" }), 202);
   await waitFor("b to restart", () => ![pid, null].includes(node.postmasterPid()), deadlineMs);
+  assert.match(readFileSync(node.logFile, "utf8"), /supervise: restarting the server at once/);
 });
 
 scenario("the primary writes and restarts while both standbys are stopped for maintenance", async (cluster) => {

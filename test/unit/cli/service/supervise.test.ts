@@ -35,6 +35,7 @@ interface Setup {
   readonly server: string;
   readonly prepare?: string;
   readonly logFile?: string;
+  readonly restartDelayMs?: number;
   /** The words before Node.js. */
   readonly launcher?: readonly string[];
   /** Code that runs before `supervise`. */
@@ -49,7 +50,8 @@ function start(t: TestContext, { server, prepare = "", launcher = [loop], first 
   script(join(directory, "self"), prepare);
   copyFileSync(loop, join(directory, "pg_replica_supervise"));
   const logFile = setup.logFile ?? join(directory, "log");
-  const options = { pgdata: directory, bindir: directory, restartDelayMs: 1, logFile, self: [join(directory, "self")] };
+  const { restartDelayMs = 1 } = setup;
+  const options = { pgdata: directory, bindir: directory, restartDelayMs, logFile, self: [join(directory, "self")] };
   const code = `const { supervise } = await import("${import.meta.resolve("../../../../src/cli/service/supervise.js")}");
     ${first}; process.exitCode = await supervise(${JSON.stringify(options)});`;
   const [program = "", ...args] = [...launcher, process.execPath, "--input-type=module", "-e", code];
@@ -116,6 +118,21 @@ test("a server that a signal ends is reported and restarted", async (t) => {
   const { log, logged } = start(t, { server: `mkdir once 2>/dev/null && kill -KILL $$; ${slowToStopServer}` });
   await logged("started");
   assert.match(log(), /\/postgres was terminated by SIGKILL\n.*the server exited with status 1\n/);
+});
+
+test("only a restart that the agent has requested skips the delay", async (t) => {
+  const request = `import("${import.meta.resolve("../../../../src/postgres/server/postmaster.js")}")
+    .then(({ skipRestartDelay }) => skipRestartDelay(process.ppid))`;
+  const server = `mkdir once 2>/dev/null && '${process.execPath}' -e '${request}'; echo "start $(echo >>starts; wc -l <starts)"`;
+  const { child, log, logged, exited } = start(t, { server, restartDelayMs: 3_600_000 });
+  await logged("start 2");
+  await waitFor("the second exit", () => log().split("the server exited").length > 2);
+  await assert.rejects(
+    waitFor("a third start", () => log().includes("start 3"), 300),
+    /timed out/,
+  );
+  child.kill("SIGTERM");
+  assert.deepEqual(await exited, [0, null]);
 });
 
 test("a prepare that ignores the request to stop is killed, and no server starts", async (t) => {
