@@ -297,7 +297,7 @@ export class Components {
     // No log entry says that the server is up, and a standby that finds no slot pauses before it tries again.
     const onServerReached = () => slots.maintainIfPromoted();
     const serverMonitor = new ServerMonitor(
-      withServer(env, { ...context, lease, record, serverStatus, onServerReached }),
+      withServer(env, { ...context, lease, record, serverStatus, onServerReached, onStreaming: sendGossip }),
     );
     const shutdown = new Shutdown({ ...context, lease, link, store, postmaster, serverStatus });
     this.shutdown = shutdown;
@@ -602,6 +602,7 @@ export class Components {
     const { readiness, applier, drift, nodeSaver, files } = this.optional;
     for (const contained of [readiness, applier, drift, nodeSaver, files])
       contained.read((component: { reloaded(): void }) => component.reloaded());
+    if (!modeOf(this.config()).votesOnly) this.members.keepRecord();
     this.periodic.wake();
   }
 

@@ -39,15 +39,18 @@ export class Router {
   receive(from: NodeId, message: AppMessage): void {
     const { gossipTable, connectionHold, leader, lease, proposer, log } = this.#options;
     switch (message.kind) {
-      case "gossip":
+      case "gossip": {
         // A removed node stays connected until it is stopped, and must not count as a live member.
         if (isFormerMember(this.#options.state(), from)) return;
+        const wasStreaming = gossipTable.gossip.get(from)?.gossip.state === "streaming";
         gossipTable.note(from, message.gossip);
         connectionHold.heard(from, message.gossip);
         if (message.gossip.walOffer || message.gossip.standbyOffer) this.#options.reconciler.walOffered();
-        // The election may be waiting to hear where the commits of an exited primary end.
-        if (message.gossip.endOf) leader.evaluate();
+        // The election may be waiting to hear where the commits of an exited primary end. A standby that has begun to
+        // stream may be due for its vote, or for the synchronous set.
+        if (message.gossip.endOf || (message.gossip.state === "streaming" && !wasStreaming)) leader.evaluate();
         return;
+      }
       case "renew":
         leader.renewal(from, message.token, message.stampNs);
         return;

@@ -21,6 +21,8 @@ export interface ServerMonitorOptions extends NodeContext {
   readonly serverStatus: Pick<WritableServerStatus, "observation" | "lastMarker" | "serverGone">;
   /** Called when a poll reaches a server that the previous one did not. */
   readonly onServerReached?: () => void;
+  /** Called when a poll finds the server streaming, and the previous one did not. */
+  readonly onStreaming?: () => void;
 }
 
 /** A standby that receives more than this between polls is polled at every interval, to keep its position current. */
@@ -173,6 +175,7 @@ export class ServerMonitor {
     if (this.#status.serverGone || poll !== this.#polls) return seen;
     this.#followsQuietly = followsQuietly(this.#status.observation, seen);
     const isFirstSight = seen.reachable && !this.#status.observation?.reachable;
+    const hasBegunStreaming = isStreaming(seen) && !this.isStreaming;
     this.#status.observation = seen;
     if (seen.reachable || seen.replayDone) this.#status.lastMarker = seen.markerToken;
     this.#isSeen = true;
@@ -182,6 +185,7 @@ export class ServerMonitor {
     this.#noteReceiver(seen);
     if (isFirstSight) this.#options.onServerReached?.();
     this.observedAtMs = this.#options.clock.now();
+    if (hasBegunStreaming) this.#options.onStreaming?.();
     return seen;
   }
 
