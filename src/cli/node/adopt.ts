@@ -374,13 +374,13 @@ async function requireMajor({ pgdata, bindir }: Configured): Promise<void> {
 const alsoRead = ["port", "hba_file", "unix_socket_directories", "wal_keep_size"] as const;
 
 async function currentSettings(place: Configured): Promise<Record<string, string>> {
-  const current: Record<string, string> = {};
-  for (const name of [...checkedSettings, ...alsoRead]) {
+  const read = async (name: string) => {
     // postgres -C cannot report data_checksums while the server is running.
-    if (name === "data_checksums") current[name] = readControlFile(place.pgdata).dataChecksums ? "on" : "off";
-    else current[name] = await readSetting({ ...place, name });
-  }
-  return current;
+    if (name === "data_checksums") return readControlFile(place.pgdata).dataChecksums ? "on" : "off";
+    return readSetting({ ...place, name });
+  };
+  const entries = [...checkedSettings, ...alsoRead].map(async (name) => [name, await read(name)] as const);
+  return Object.fromEntries(await Promise.all(entries));
 }
 
 /** Changing the port would cut off existing clients, so it must be requested with --set. */

@@ -70,14 +70,12 @@ export async function useOwnPaths(pgdata: string, bindir: string, terminal: Term
 /** Reading a setting costs a process, so the certificate paths are read only if ssl is on. */
 async function readPaths(pgdata: string, bindir: string): Promise<PathSettings> {
   const value = (name: string) => readSetting({ pgdata, bindir, name });
-  const certificates = [];
-  if ((await value("ssl")) === "on") {
-    for (const name of neededWithSsl) certificates.push({ name, file: await value(name) });
-  }
-  return {
-    data_directory: await value("data_directory"),
-    hba_file: await value("hba_file"),
-    ident_file: await value("ident_file"),
-    certificates,
-  };
+  const [ssl, data_directory, hba_file, ident_file] = await Promise.all([
+    value("ssl"),
+    value("data_directory"),
+    value("hba_file"),
+    value("ident_file"),
+  ]);
+  const files = ssl === "on" ? neededWithSsl.map(async (name) => ({ name, file: await value(name) })) : [];
+  return { data_directory, hba_file, ident_file, certificates: await Promise.all(files) };
 }

@@ -95,5 +95,5 @@ export class NodeSecurer implements Securer {
 
 /** A reload takes a moment. Waiting for it here saves the leader from having the step repeated. */
 function soon(isDone: () => boolean): Promise<boolean> {
-  return waitUntil(systemClock, isDone, 3000, 50);
+  return waitUntil(systemClock, isDone, 3000);
 }

@@ -29,20 +29,23 @@ export async function planSecuring(
   if (busy !== null) throw refuse(busy.code, busy.message, 'See "pg_replica operation show".');
   const nodes: Array<SecuringStatus & { name: string; hasData: boolean }> = [];
   // A node that is being replaced has two member records for a while.
-  for (const [name, member] of new Map(view.members.map((member) => [member.name, member]))) {
-    if (!isAgentAlive(member, view))
-      throw refuse(
-        "not-ready",
-        `node "${name}" is unreachable`,
-        "Start it. Or remove it, and add it with a join token afterwards.",
-      );
-    const status = await statusOf(name);
+  const members = [...new Map(view.members.map((member) => [member.name, member])).values()];
+  const absent = members.find((member) => !isAgentAlive(member, view));
+  if (absent !== undefined) {
+    const hint = "Start it. Or remove it, and add it with a join token afterwards.";
+    throw refuse("not-ready", `node "${absent.name}" is unreachable`, hint);
+  }
+  const asked = members.map(({ name, role }) => ({ name, role, answer: statusOf(name) }));
+  // Report the first node's refusal, whichever arrives first.
+  await Promise.allSettled(asked.map(({ answer }) => answer));
+  for (const { name, role, answer } of asked) {
+    const status = await answer;
     const twin = nodes.find(({ directory }) => directory === status.directory);
     if (twin !== undefined) {
       const message = `nodes "${twin.name}" and "${name}" would share one directory for their credentials`;
       throw refuse("cannot-rotate", message, "Give each node a machine or container of its own.");
     }
-    nodes.push({ ...status, name, hasData: member.role !== "witness" });
+    nodes.push({ ...status, name, hasData: role !== "witness" });
   }
   if (nodes.every(({ progress }) => progress === "finished")) return null;
   // Credentials that any node may be using must stay.
