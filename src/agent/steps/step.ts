@@ -1,6 +1,7 @@
 /** What a step of an operation consists of, and what it may use. */
 import { describeError } from "../../control/errors.js";
 import type { Baseline, Failure, Operation, Plan, StepId, StepReport } from "../../control/state/operations/record.js";
+import { pollPauseMs } from "../../control/values/backoff.js";
 import type { NodeContext } from "../context.js";
 import { hintOf } from "../errors.js";
 import { type Clock, waitUntil } from "../runtime/clock.js";
@@ -75,11 +76,11 @@ export interface Limit {
   readonly node?: string;
   /** Read after each poll. The time starts again whenever it has a new value other than null. */
   readonly progress?: () => string | number | null;
-  /** The pause between polls, if a shorter one than usual is worthwhile. It does not apply after an error. */
+  /** The pause between polls, instead of `pollPauseMs`. It does not apply after an error. */
   readonly everyMs?: number;
 }
 
-const pollMs = 200;
+const afterErrorMs = 200;
 /** An accepted request is lost if its agent dies before it has acted. */
 const askAgainMs = 5000;
 /** After a temporary refusal. Each request costs its receiver a round of checks. */
@@ -102,18 +103,19 @@ export function isNotYet(seen: object): seen is NotYet {
 /** Calls `check` until it has a result, or the time is up. An error other than an `OperationError` counts as `NotYet`. */
 export function poll<T extends object>(
   { clock, isObsolete, leader }: Pick<StepContext, "clock" | "isObsolete" | "leader">,
-  { ms, node, progress, everyMs = pollMs }: Limit,
+  { ms, node, progress, everyMs }: Limit,
   check: () => Promise<T | NotYet>,
 ): Promise<T | NotYet> {
-  let untilMs = clock.now() + ms;
+  const startedMs = clock.now();
+  let untilMs = startedMs + ms;
   let reached: string | number | null = null;
-  let pauseMs = everyMs;
+  let pauseMs = 0;
   const look = () => {
     if (isObsolete()) throw new Obsolete();
-    pauseMs = everyMs;
+    pauseMs = everyMs ?? pollPauseMs(clock.now() - startedMs);
     return check().catch((error: unknown) => {
       if (error instanceof OperationError) throw error;
-      pauseMs = pollMs;
+      pauseMs = afterErrorMs;
       return notYet(describeError(error));
     });
   };

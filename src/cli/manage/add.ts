@@ -1,5 +1,6 @@
 /** `add`: makes a running standby that has pg_replica loaded a member of this cluster. */
 
+import { pollPauseMs } from "../../control/values/backoff.js";
 import { streamsWithoutConnections, withoutConnectionsText } from "../../control/view/progress.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { waitUntil } from "../client/wait-until.js";
@@ -10,8 +11,6 @@ export interface AddOptions extends ChangeOptions {
   /** How long to wait until the node votes. */
   readonly deadlineMs: number;
 }
-
-const pollMs = 200;
 
 export async function runAdd(agent: AgentClient, dsn: string, options: AddOptions, terminal: Terminal): Promise<void> {
   // Check both servers before changing anything.
@@ -27,7 +26,7 @@ export async function runAdd(agent: AgentClient, dsn: string, options: AddOption
 }
 
 async function waitUntilVoter(agent: AgentClient, node: string, id: number | null, deadlineMs: number): Promise<void> {
-  const wait = await waitUntil(deadlineMs, pollMs, async () => {
+  const wait = await waitUntil(deadlineMs, pollPauseMs, async () => {
     const member = (await readView(agent)).members.find((member) => member.id === id);
     if (member === undefined) return "it is not a member";
     if (member.raftRole === "learner" && streamsWithoutConnections(member)) return `it ${withoutConnectionsText}`;

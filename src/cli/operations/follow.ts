@@ -1,7 +1,9 @@
 /** Follows an operation that the agents run. */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { isActive } from "../../control/operations/progress.js";
 import type { Operation } from "../../control/state/operations/record.js";
+import { pollPauseMs } from "../../control/values/backoff.js";
 import { isUnable, unableBecause } from "../../control/values/unable.js";
 import { whyNoQuorum } from "../../control/view/progress.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
@@ -9,8 +11,6 @@ import { CliError, exitCodes } from "../errors.js";
 import { switchoverProgress } from "../output/switchover-progress.js";
 import type { Terminal } from "../output/terminal.js";
 import { taskProgress } from "./progress.js";
-
-const pollMs = 200;
 
 /**
  * Returns the final record.
@@ -28,7 +28,8 @@ export async function follow(
 ): Promise<Operation> {
   const showSwitchover = switchoverProgress(terminal);
   const showTasks = taskProgress(terminal);
-  for (let untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
+  const startedMs = performance.now();
+  for (let untilMs = startedMs + timeoutMs; ; await sleep(pollPauseMs(performance.now() - startedMs))) {
     const view = await readView(agent).catch(unableBecause);
     let problem = isUnable(view) ? view.why : `the node ${whyNoQuorum(view)}`;
     if (!isUnable(view)) {

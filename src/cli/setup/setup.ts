@@ -8,6 +8,7 @@ import { lockoutHint } from "../../control/diagnosis/exclusion.js";
 import { isAgentAlive } from "../../control/diagnosis/outlook.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { activeOperation } from "../../control/operations/progress.js";
+import { pollPauseMs } from "../../control/values/backoff.js";
 import { whySetIsIncomplete } from "../../control/view/copies.js";
 import { leadingMember, streamsWithoutConnections, whyNoQuorum } from "../../control/view/progress.js";
 import { ServerProgress } from "../../control/view/server-progress.js";
@@ -245,7 +246,7 @@ async function waitForNode({ flags, plan, service }: Run): Promise<void> {
     if (member.role === "witness" || self.writable || member.state === "streaming") return true;
     return waitingFor ?? `its server is ${member.state}`;
   };
-  const wait = await waitUntil(flags.timeout * 1000, 250, isReady, progress.advancedAtMs);
+  const wait = await waitUntil(flags.timeout * 1000, pollPauseMs, isReady, progress.advancedAtMs);
   const condition = await conditionOf(node);
   if (condition?.kind === "removed") throw new CliError("removed", condition.problem, condition.fix);
   if (wait.kind === "met") return;
@@ -280,7 +281,7 @@ async function finish({ flags, plan, service, terminal }: Run, changed: boolean)
   }
   // A new agent reports the other members as unreachable until their first gossip arrives. A new standby
   // cannot take over until it is in the synchronous set.
-  await waitUntil((await readView(agent)).leaseMs, 100, async () => {
+  await waitUntil((await readView(agent)).leaseMs, pollPauseMs, async () => {
     const current = await readView(agent);
     if (leadingMember(current) === undefined || whySetIsIncomplete(current, [plan.nodeId]) !== null) return false;
     return current.members.every((member) => isAgentAlive(member, current));

@@ -8,7 +8,8 @@ import { SteppedClock } from "../stepped-clock.js";
 test("a wait with a measure of progress ends only when that has not changed for the whole time", async () => {
   const clock = new SteppedClock();
   const progress = () => (clock.nowMs > 1000 ? null : String(clock.nowMs));
-  const seen = poll({ clock, isObsolete: () => false }, { ms: 400, progress }, async () => notYet(`at ${clock.nowMs}`));
+  const limit = { ms: 400, progress, everyMs: 200 };
+  const seen = poll({ clock, isObsolete: () => false }, limit, async () => notYet(`at ${clock.nowMs}`));
   assert.deepEqual(await clock.finish(seen), notYet("at 1400"));
 });
 
