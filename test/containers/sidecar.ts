@@ -8,6 +8,7 @@ export interface PodContainer {
   readonly args: string[];
   readonly restartPolicy?: string;
   readonly env: ReadonlyArray<{ name: string; value?: string; valueFrom?: { secretKeyRef: { name: string } } }>;
+  readonly volumeMounts: ReadonlyArray<{ name: string; mountPath: string }>;
   readonly startupProbe: { exec: { command: string[] } };
   readonly securityContext: { runAsUser?: number };
 }

@@ -109,10 +109,21 @@ export function testFirstStart(engine: () => Engine): void {
     assert.deepEqual(secrets, ["db-proxy", "db-pg-replica-app"]);
     await sql(a, "CREATE DATABASE app OWNER app");
     const token = await a.exec("pg_replica proxy token 2>/dev/null");
+    // One container stands in for both, so it mounts their shared volume at both paths.
+    const shared = writeFiles(project, "ca", {});
+    chmodSync(shared, 0o777);
+    const volumes = [...proxy.volumeMounts, ...application.volumeMounts]
+      .filter(({ name }) => name === "ca")
+      .map(({ mountPath }) => `--volume=${shared}:${mountPath}`);
     const pod = project.add("pod", {
       command: proxy.args,
       environment: Object.fromEntries(proxy.env.map(({ name }) => [name, token])),
-      flags: [`--user=${proxy.securityContext.runAsUser}`, "--cap-drop=all", "--security-opt=no-new-privileges"],
+      flags: [
+        `--user=${proxy.securityContext.runAsUser}`,
+        "--cap-drop=all",
+        "--security-opt=no-new-privileges",
+        ...volumes,
+      ],
     });
     t.after(() => pod.stop("SIGKILL"));
     await pod.start();
