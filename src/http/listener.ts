@@ -57,8 +57,9 @@ export function createListener(app: AppOptions): RequestListener {
     }
     const sharing = eventHeaders(view(), headers.get("origin"));
     outgoing.writeHead(200, { "Content-Type": "text/event-stream; charset=utf-8", ...always, ...sharing });
-    if (isAuthenticated) events.add(outgoing, async () => (await readAccess(app, request, certified)).isAuthenticated);
-    else anonymousEvents.add(outgoing, async () => !protectReads?.());
+    const isAllowed = async () =>
+      isAuthenticated ? (await readAccess(app, request, certified)).isAuthenticated : !protectReads?.();
+    (isAuthenticated ? events : anonymousEvents).add(outgoing, isAllowed, url.searchParams.has("changes"));
   }
 
   return inOrder((incoming, outgoing, takeTurn) => {

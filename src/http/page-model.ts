@@ -1,4 +1,4 @@
-/** The compact, stable form of the view that the status page receives several times a second. */
+/** The compact, stable form of the view that the status page receives. */
 
 import { type Diagnosis, diagnose } from "../control/diagnosis/diagnosis.js";
 import { failoverOutlook } from "../control/diagnosis/outlook.js";
@@ -118,6 +118,12 @@ export interface PageState extends PageCards {
   readonly takesChanges: boolean;
 }
 
+/** The values of the state that change merely because time passes. */
+export interface PageHeartbeat extends Pick<PageState, "atMs" | "leaseRemainingMs"> {
+  /** In the order of the members. */
+  readonly lastSeenMs: ReadonlyArray<PageMember["lastSeenMs"]>;
+}
+
 export interface PageEvent {
   readonly index: number;
   readonly atMs: number;
@@ -180,6 +186,11 @@ export function pageState(fullView: NodeView, takesChanges: boolean, nowMs: numb
     ...httpFeatures.merge((feature) => feature.cards?.(view)),
     takesChanges,
   };
+}
+
+export function splitHeartbeat({ atMs, leaseRemainingMs, members, ...others }: PageState) {
+  const heartbeat: PageHeartbeat = { atMs, leaseRemainingMs, lastSeenMs: members.map(({ lastSeenMs }) => lastSeenMs) };
+  return { heartbeat, rest: { ...others, members: members.map((member) => ({ ...member, lastSeenMs: null })) } };
 }
 
 function pageReadiness(view: NodeView, findings: readonly Diagnosis[]): PageReadiness {

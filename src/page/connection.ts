@@ -1,5 +1,5 @@
 /** Receives server-sent events from the node that served the page, or from another member while that node is down. */
-import type { PageEvent, PageState } from "../http/page-model.js";
+import type { PageEvent, PageHeartbeat, PageState } from "../http/page-model.js";
 
 export interface ConnectionEvents {
   onState(state: PageState): void;
@@ -7,11 +7,16 @@ export interface ConnectionEvents {
   onLost(): void;
 }
 
-/** Events arrive four times a second, so this much silence means that the connection is lost. */
+/** An event arrives at least once a second, so this much silence means that the connection is lost. */
 const silenceMs = 2500;
 const retryMs = 400;
 /** How often to retry the page's own node while connected to another. */
 const homeEveryMs = 2000;
+
+function withHeartbeat(state: PageState, { lastSeenMs, ...clocks }: PageHeartbeat): PageState {
+  const members = state.members.map((member, index) => ({ ...member, lastSeenMs: lastSeenMs[index] ?? null }));
+  return { ...state, ...clocks, members };
+}
 
 export class Connection {
   readonly #events: ConnectionEvents;
@@ -53,14 +58,19 @@ export class Connection {
   }
 
   #open(): void {
-    const source = new EventSource(`${this.#turn}/events`);
+    const source = new EventSource(`${this.#turn}/events?changes`);
     this.#source = source;
     this.#arm();
+    let state: PageState | null = null;
     source.addEventListener("state", (event) => {
       this.#arm();
-      const state = JSON.parse(event.data) as PageState;
+      state = JSON.parse(event.data) as PageState;
       this.#learn(state);
       this.#events.onState(state);
+    });
+    source.addEventListener("heartbeat", (event) => {
+      this.#arm();
+      if (state !== null) this.#events.onState(withHeartbeat(state, JSON.parse(event.data) as PageHeartbeat));
     });
     source.addEventListener("history", (event) => this.#events.onHistory(JSON.parse(event.data) as PageEvent[]));
     source.addEventListener("error", () => this.#lost(source));

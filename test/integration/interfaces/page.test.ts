@@ -232,7 +232,7 @@ scenario("the page says when commits wait, and when they have only one copy", as
 
 scenario("the page draws no missing primary while it connects", async (cluster) => {
   await onPage(cluster, (await standbysOf(cluster)).standby, async (page) => {
-    await page.route(/\/events$/, () => undefined);
+    await page.route(/\/events\b/, () => undefined);
     await page.reload();
     await sees(page, "#pill", "connecting");
     await page.locator(".ghost").waitFor({ state: "attached" });
@@ -383,7 +383,7 @@ scenario("the page reports a lost connection, falls back to another node, and re
   await onPage(cluster, standby, async (page) => {
     await sees(page, "#pill", "healthy");
     await unlock(page, await configureHttpToken(cluster, standby));
-    await page.context().route(/\/events$/, (route) => route.abort());
+    await page.context().route(/\/events\b/, (route) => route.abort());
     await cluster.node(standby).killHost();
     await sees(page, "#banner", "The connection is lost");
     await sees(page, "#pill", "connection lost");
@@ -393,7 +393,7 @@ scenario("the page reports a lost connection, falls back to another node, and re
     await page.keyboard.press("Tab");
     assert.equal(await focusOf(page), "pause");
     assert(await page.locator("#pause").isDisabled());
-    await page.context().unroute(/\/events$/);
+    await page.context().unroute(/\/events\b/);
     await sees(page, "#from", "the node that served this page is unreachable");
     await sees(page, `#rows tr[data-member=${standby}]`, /Unknown.*unreachable/);
     await page.locator("#banner").waitFor({ state: "hidden" });

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { PassThrough } from "node:stream";
+import { PassThrough, Writable } from "node:stream";
 import { test } from "node:test";
 import { EventStream } from "../../../src/http/event-stream.js";
 import { primaryView } from "./fake-view.js";
@@ -21,4 +21,52 @@ test("a history entry from just after the first client connected is sent", (t) =
   view = { ...view, history: [...view.history, entry] };
   t.mock.timers.tick(250);
   assert.match(next(), /^event: history\n.*just now/);
+});
+
+test("a reader of changes gets only a heartbeat while the clocks advance, and the others get four states a second", (t) => {
+  t.mock.timers.enable({ apis: ["setInterval", "Date"] });
+  let paused = false;
+  const view = primaryView();
+  const stream = new EventStream(
+    () => ({
+      ...view,
+      paused,
+      self: { ...view.self, leaseRemainingMs: 3000 - (Date.now() % 700) },
+      members: view.members.map((member) => ({ ...member, lastSeenMs: Date.now() % 90 })),
+    }),
+    () => false,
+  );
+  const connect = (wantsOnlyChanges: boolean) => {
+    const chunks: string[] = [];
+    const output = new Writable({
+      write(chunk, _encoding, done) {
+        chunks.push(String(chunk));
+        done();
+      },
+    });
+    stream.add(output, async () => true, wantsOnlyChanges);
+    t.after(() => output.destroy());
+    return () => chunks.splice(0);
+  };
+  const names = (chunks: string[]) => chunks.map((chunk) => /^event: (\w+)/.exec(chunk)?.[1]);
+  const tick = (count: number) => {
+    for (let done = 0; done < count; done++) t.mock.timers.tick(250);
+  };
+  const [changes, all] = [connect(true), connect(false)];
+  assert.deepEqual(names(changes()), ["history", "state"]);
+  tick(4);
+  assert.deepEqual(names(all()), ["history", "state", "state", "state", "state", "state"]);
+  const heartbeat = { atMs: 1000, leaseRemainingMs: 2700, lastSeenMs: view.members.map(() => 10) };
+  assert.deepEqual(changes(), [`event: heartbeat\ndata: ${JSON.stringify(heartbeat)}\n\n`]);
+
+  // This reader connects in a state that lasts for less than a tick.
+  paused = true;
+  const late = connect(true);
+  paused = false;
+  tick(1);
+  assert.match(late().at(-1) ?? "", /^event: state\n.*"paused":false/);
+  assert.deepEqual(changes(), []);
+  paused = true;
+  tick(2);
+  assert.deepEqual(names(changes()), ["state"]);
 });
