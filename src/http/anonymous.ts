@@ -85,29 +85,44 @@ function anonymousOperation(operation: Operation): Operation {
   };
 }
 
-/** The checks whose findings can quote a parameter's value or a repository, and what each is about. */
-const quotingChecks = new Map<string, string>([
-  ["archive", "the WAL archive"],
-  ["archiver", "archiving"],
-  ["backup", "backups"],
-  ["config", "the configuration"],
-  ["configuration", "the configuration"],
-  ["crash", "the time allowed for crash recovery"],
-  ["hooks", "a hook"],
-  ["lag", "the limit on a failover's lag"],
-  ["memory", "the memory settings"],
-  ["pools", "the size of the pools"],
-  ["repair", "a repaired configuration file"],
-  ["resources", "the limits on slots, WAL senders or workers"],
-  ["restart", "the next start of the server"],
-  ["settings", "a setting"],
-  ["upstream", "the upstream"],
-  ["workers", "the background workers"],
-] satisfies Array<[CheckName, string]>);
+/**
+ * The checks whose findings are known to name no parameter's value, repository or login name. Those of any other check are hidden,
+ * including a check that only a newer node knows.
+ */
+const publicChecks: ReadonlySet<string> = new Set([
+  "address",
+  "clock",
+  "collation",
+  "compare",
+  "copies",
+  "drift",
+  "failover",
+  "feature",
+  "generation",
+  "latency",
+  "link",
+  "loss",
+  "priority",
+  "replay",
+  "shutdown",
+  "slots",
+  "slotsync",
+  "space",
+  "speed",
+  "storage",
+  "streams",
+  "topology",
+  "unresponsive",
+  "volume",
+  "waiting",
+] satisfies CheckName[]);
 
-/** Keeps the subject, which is at most a parameter's name. The diagnosis, and so the metrics, depend on it. */
+/** Keeps the subject, which is at most the name of a parameter or a file. The diagnosis depends on it. */
 function anonymousFinding(finding: Finding): Finding {
-  const topic = quotingChecks.get(finding.check);
-  if (topic === undefined) return finding;
-  return { ...finding, publicProblem: finding.publicProblem ?? `there is a problem with ${topic}` };
+  const { check, level, publicProblem } = finding;
+  // The reason why a check could not run can be any error.
+  const hasRun = level !== "unknown";
+  if ((hasRun && publicChecks.has(check)) || publicProblem !== undefined) return finding;
+  const outcome = hasRun ? "has found a problem" : "has no result";
+  return { ...finding, publicProblem: `the check "${check}" ${outcome}` };
 }

@@ -34,6 +34,9 @@ export interface AppOptions {
 const readMethods: ReadonlySet<string> = new Set(["GET", "HEAD", "OPTIONS"]);
 const allow = "GET, HEAD, OPTIONS";
 
+/** Like the health checks, these show no free text from the view, and so have nothing to hide but versions. */
+const publicPaths: ReadonlySet<string> = new Set(["/patroni", "/cluster", "/metrics"]);
+
 type Page = (view: NodeView, query: URLSearchParams) => Promise<Reply> | Reply;
 
 export function pathOf({ pathname }: URL): string {
@@ -68,8 +71,8 @@ export async function answerRead(
     const file = await pageFile(path, options.view(), options.page);
     if (file !== null) return file;
   }
-  // A health check's body has nothing to hide but versions.
-  const shown = access.isAuthenticated || isHealthCheck ? view : () => anonymousView(view());
+  const isPublic = isHealthCheck || publicPaths.has(path);
+  const shown = access.isAuthenticated || isPublic ? view : () => anonymousView(view());
   const reply = await answer(access.versions ? shown : () => withoutVersions(shown()), method, path, url.searchParams);
   // HAProxy's httpchk sends OPTIONS and needs only the status. A reply to HEAD must not have a body.
   return method === "GET" || reply.status === 405 ? reply : { ...reply, body: null };

@@ -67,9 +67,12 @@ const view = primaryView({
   members: [
     fakeMember(1, "a", { role: "primary", findings: [warning("backup", "repository", cause, cause)] }),
     fakeMember(2, "b", {
-      findings: (["configuration", "settings", "memory", "restart", "resources", "lag"] as const).map((check) =>
-        warning(check, "config_file", `work_mem is "${value}"`, "Correct it."),
-      ),
+      findings: [
+        ...["configuration", "settings", "memory", "restart", "resources", "lag", "login", "of-a-newer-node"].map(
+          (check) => ({ ...warning("config", "config_file", `work_mem is "${value}"`, value), check }),
+        ),
+        warning("clock", "a", "the clocks differ", "Run NTP."),
+      ],
     }),
   ],
   backups: {
@@ -113,8 +116,9 @@ test("an anonymous reader sees the cluster's state, but no login name, repositor
     const text = await everything(isConfigured);
     for (const planted of [/.{0,80}(ann|lee)\b/, /.{0,80}vault/, /.{0,80}(77MB|work_mem)/])
       assert.equal(planted.exec(text)?.[0], undefined);
-    for (const kept of ["Promoting node a", "by an operator on node a", "problem with backups", "restore-failed"])
+    for (const kept of ["Promoting node a", "by an operator on node a", "the clocks differ", "restore-failed"])
       assert(text.includes(kept), kept);
+    assert.match(text, /the check \\"backup\\" has found a problem/);
     assert.match(text, /"config_version": ?4/);
   }
 });
