@@ -103,23 +103,30 @@ withMachines("the proxies on an application's host", () => {
       rm pg_replica-*.service`);
   });
 
-  test("doctor names a standalone PgBouncer that ignores the access rules, and its advice converts it", async () => {
+  test("a standalone PgBouncer that ignored the access rules applies them, and proxy setup converts it", async () => {
     const directory = "/var/lib/postgresql/pooler";
     await production.run(`pg_replica proxy setup --no-start --directory ${directory} --user app --pool-mode session
       cd ${directory}; rm proxy.json hba.conf haproxy.cfg
       sed -i 's/^auth_type = .*/auth_type = scram-sha-256/; /^auth_hba_file/d' pgbouncer.ini
       start() { setpriv --reuid postgres --regid postgres --init-groups "\${@:2}" &> /var/log/$1.log & echo $! > /run/$1.pid; }
       start pg_replica-pgbouncer-6432 /usr/sbin/pgbouncer ${directory}/pgbouncer.ini
+      until test -s pgbouncer.pid; do sleep 0.1; done
       start pg_replica-pgbouncer-6432-follow pg_replica proxy follow --directory ${directory}`);
     const pooled = askServer(urlAt(6432).replace("127.0.0.1", production.address));
     await web.waitForCommand(pooled, RegExp(production.address));
-    const advice = `pg_replica proxy setup --directory ${directory}`;
-    await production.waitForCommand("pg_replica doctor || true", RegExp(`ignores the access rules[^]*"${advice}"`));
-    assert.match(await production.run(advice, refused), /--user or --all-users/);
-    assert.match(await production.run(`${advice} --user app`), /session pooling/);
+    const editRules = async (script: string) => {
+      await production.run(`sed -i '${script}' ${await production.sql("SHOW hba_file")}`);
+      await production.sql("SELECT pg_reload_conf()");
+    };
+    await editRules(`1i host all app ${web.address}/32 reject`);
+    await web.waitForCommand(`! ${pooled}`, /login rejected/);
+    await editRules("1d");
     await web.waitForCommand(pooled, RegExp(production.address));
-    await production.run(`sed -i '1i host all app ${web.address}/32 reject' ${await production.sql("SHOW hba_file")}`);
-    await production.sql("SELECT pg_reload_conf()");
+    const convert = `pg_replica proxy setup --directory ${directory}`;
+    assert.match(await production.run(convert, refused), /--user or --all-users/);
+    assert.match(await production.run(`${convert} --user app`), /session pooling/);
+    await web.waitForCommand(pooled, RegExp(production.address));
+    await editRules(`1i host all app ${web.address}/32 reject`);
     await web.waitForCommand(`! ${pooled}`, /login rejected/);
   });
 

@@ -161,11 +161,7 @@ export class ProxyController {
   }
 
   async problems(): Promise<PoolerProblem[]> {
-    const { directory, pooledPort } = this.#options;
-    if (!this.#isLocal && !existsSync(poolerPaths(directory).hba)) {
-      const fix = `Admit its clients with "pg_replica config allow". Then run "pg_replica proxy setup --directory ${directory}" on its host.`;
-      return [{ level: "warning", problem: "ignores the access rules, and accepts clients from any address", fix }];
-    }
+    const { pooledPort } = this.#options;
     if (this.#settings === null) return [];
     if (this.#failure === null) {
       const known = this.#routes.problems(this.#settings);

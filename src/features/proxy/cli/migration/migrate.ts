@@ -1,6 +1,6 @@
 /**
  * Converts what earlier releases stored for a proxy. Each step replaces one file atomically, and does nothing if that file is
- * current, so the next run finishes an interrupted one. No step changes who can log in.
+ * current, so the next run finishes an interrupted one.
  */
 
 import { existsSync, readdirSync, statSync } from "node:fs";
@@ -11,6 +11,7 @@ import { runSystemCommand } from "../../../../cli/setup/host.js";
 import { hasSystemd } from "../../../../cli/setup/runner.js";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { poolerPaths, versionIni } from "../directory/files.js";
+import { poolerHba } from "../directory/hba.js";
 import { unitProgram } from "../processes/services.js";
 
 /** Up to 0.9.0, these commands belonged to `pg_replica pgbouncer`. The second group is the program's file. */
@@ -25,7 +26,18 @@ export function migrateDirectory(directory: string): void {
     replaceFileDurably(version, versionIni());
     replaceFileDurably(config, ini.replace(/^(?=%include .*\/local\.ini$)/m, `%include ${version}\n`));
   }
+  applyAccessRules(directory);
   migrateUnits(directory, () => true);
+}
+
+/** Up to 0.9.0, a standalone PgBouncer ignored the access rules by default. The controller reloads it when they have arrived. */
+function applyAccessRules(directory: string): void {
+  const { config, hba } = poolerPaths(directory);
+  const ini = readFileIfThere(config) ?? "";
+  const withRules = ini.replace(/^auth_type = scram-sha-256$/m, () => `auth_type = hba\nauth_hba_file = ${hba}`);
+  if (withRules === ini) return;
+  replaceFileDurably(hba, poolerHba(null));
+  replaceFileDurably(config, withRules);
 }
 
 /** The hidden command `proxy migrate`. A machine may have several installations, so only the units that run this one change. */

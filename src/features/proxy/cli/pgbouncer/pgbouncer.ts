@@ -223,7 +223,7 @@ export class Pooler {
   }
 }
 
-/** Returns true if the file changed. A directory that `proxy setup` did not write may lack hba.conf. */
+/** Returns true if the file changed. A directory whose migration has failed may lack hba.conf. */
 function updateIfThere(file: string, text: string): boolean {
   if ((readFileIfThere(file) ?? text) === text) return false;
   replaceFileDurably(file, text);
