@@ -119,8 +119,9 @@ export async function createPlaceholder(): Promise<{ cert: string; key: string }
   return { key: pem.slice(0, start), cert: pem.slice(start) };
 }
 
-/** True if the file holds a result of `createPlaceholder`. */
-export function isPlaceholderFile(file: string): Promise<boolean> {
+/** True if the file holds a result of `createPlaceholder`, or is Debian's equivalent. */
+export async function isPlaceholderFile(file: string): Promise<boolean> {
+  if (file === "/etc/ssl/certs/ssl-cert-snakeoil.pem") return true;
   return readText(file)
     .then((pem) => parseCertificates(pem)[0]?.subject === placeholderSubject)
     .catch(() => false);

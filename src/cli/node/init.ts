@@ -32,7 +32,7 @@ import {
   requireReachable,
   stateDirectory,
 } from "./node-options.js";
-import { adoptWithTls, planServerTls, withTlsDsn, writeTlsFiles } from "./node-tls.js";
+import { adoptWithTls, planServerTls, withChannelBinding, withTlsDsn, writeTlsFiles } from "./node-tls.js";
 import { parsePeers } from "./peers.js";
 import {
   holdsServer,
@@ -79,7 +79,8 @@ export async function runInit(
   }
   await requireEmpty(flags);
   await checkSuperuser(flags, auth);
-  const node = withTlsDsn({ ...flags, auth });
+  const encrypted = withTlsDsn({ ...flags, auth });
+  const node = auth === "scram-sha-256" ? withChannelBinding(encrypted) : encrypted;
   const tls = await planServerTls(node, new Map());
   const settings = { ...nodeSettings(node, true), ...tls.settings };
   await requireValidSettings(flags, { bindir, settings }, terminal);

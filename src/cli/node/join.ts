@@ -10,6 +10,7 @@ import { describeIncompleteSource } from "../../control/server/volumes/findings.
 import { nodeConfig } from "../../control/state/config.js";
 import { withConnection } from "../../postgres/client/connection.js";
 import { describeConninfo, parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
+import { requiresChannelBinding } from "../../postgres/client/required-tls.js";
 import { installBeforeFirstStart } from "../../postgres/cluster-config/server-configuration.js";
 import { firstWithReloadableArchive, leaveArchiveBeforeStart } from "../../postgres/config/restore-command.js";
 import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/settings.js";
@@ -42,7 +43,7 @@ import {
   requireReachable,
   stateDirectory,
 } from "./node-options.js";
-import { adoptWithTls, enableTlsInClone, planJoinTls, withTlsDsn } from "./node-tls.js";
+import { adoptWithTls, enableTlsInClone, planJoinTls, withChannelBinding, withTlsDsn } from "./node-tls.js";
 import { parsePeers } from "./peers.js";
 import { holdsServer, refuseRoot, requireEmpty, requireValidSettings, serverMajor } from "./preconditions.js";
 
@@ -133,7 +134,9 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
   if (!node.allowOtherArchitecture) requireSameArchitecture(info.architecture, machine());
   const tls = planJoinTls(node, info);
   if (tls.kind === "plain") terminal.note(tls.warning);
-  const flags = tls.kind === "tls" && !isAdoption ? withTlsDsn(node) : node;
+  const encrypted = tls.kind === "tls" && !isAdoption ? withTlsDsn(node) : node;
+  // A clone has the primary's roles and access rules.
+  const flags = requiresChannelBinding(primary?.dsn ?? "") ? withChannelBinding(encrypted) : encrypted;
   if (flags.cloneFallback === true && flags.cloneCommand === undefined) {
     throw new CliError("bad-usage", "--clone-fallback requires --clone-command");
   }

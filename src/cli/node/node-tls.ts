@@ -1,18 +1,26 @@
 /**
  * Makes TLS the default of `init` and `join`. A node on the network advertises sslmode=require, so that replication, clones and
- * rewinds are encrypted, and its server gets a placeholder certificate unless it has one of its own.
+ * rewinds are encrypted, and its server gets a placeholder certificate unless it has one of its own. Nobody can verify that
+ * certificate, so the nodes of a new database use channel binding, with which a server proves that it knows the password.
  */
 import { existsSync } from "node:fs";
 import { hostname } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { splitAddress } from "../../control/diagnosis/view.js";
 import { checkServerTls, defaultTlsFiles } from "../../postgres/checks/server-tls.js";
 import { parseConninfo, requiresTls, withParameters } from "../../postgres/client/conninfo.js";
-import { hostsOf, isLocalHost, withRemoteTls, withRequiredTls } from "../../postgres/client/required-tls.js";
+import {
+  hostsOf,
+  isLocalHost,
+  mayVerifyByEnvironment,
+  noRootCertificate,
+  withRemoteTls,
+  withRequiredTls,
+} from "../../postgres/client/required-tls.js";
 import { writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { parseBoolean, readStartSettings, type StartSettings } from "../../postgres/config/start-settings.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
-import { createPlaceholder } from "../../transport/pki.js";
+import { createPlaceholder, isPlaceholderFile } from "../../transport/pki.js";
 import { CliError, describeError } from "../errors.js";
 import type { NodeFlags } from "./node-options.js";
 import { parsePeers } from "./peers.js";
@@ -36,15 +44,6 @@ function modeOf(dsn = ""): string {
   return parseConninfo(dsn).get("sslmode") ?? "";
 }
 
-/**
- * True if the environment may make libpq verify the server, which sslmode=require would undo. A weaker PGSSLMODE does not count,
- * because the processes that will use the string have another environment.
- */
-function mayVerifyByEnvironment(dsn: string): boolean {
-  const { PGSERVICE, PGSSLMODE = "" } = process.env;
-  return modeOf(dsn) === "" && (PGSERVICE !== undefined || PGSSLMODE.startsWith("verify"));
-}
-
 function declinesTls({ advertiseDsn, set }: TlsFlags): boolean {
   return parseBoolean(set.ssl ?? "") === false || modeOf(advertiseDsn) === "disable";
 }
@@ -56,6 +55,19 @@ export function withTlsDsn<T extends TlsFlags & Pick<NodeFlags, "port" | "tlsDsn
   if (!isOnNetwork(flags) || declinesTls(flags) || modeOf(advertiseDsn).startsWith("verify")) return flags;
   const dsn = advertiseDsn ?? withParameters("", { host: ownHost(flags), port: flags.set.port ?? String(port) });
   return { ...flags, tlsDsn: mayVerifyByEnvironment(dsn) ? dsn : withRequiredTls(dsn) };
+}
+
+/** Adds a parameter to a string that encrypts without verifying, unless the operator may have chosen another value. */
+function withDefault(dsn: string, keyword: string, value: string): string {
+  const parameters = parseConninfo(dsn);
+  const isOpen = modeOf(dsn) === "require" && !parameters.has(keyword) && !parameters.has("service");
+  return isOpen ? withParameters(dsn, { [keyword]: value }) : dsn;
+}
+
+/** Only for a server that is known to ask the other nodes for SCRAM. An existing database may have MD5 hashes or other methods. */
+export function withChannelBinding<T extends Pick<NodeFlags, "tlsDsn">>(flags: T): T {
+  const { tlsDsn } = flags;
+  return tlsDsn === undefined ? flags : { ...flags, tlsDsn: withDefault(tlsDsn, "channel_binding", "require") };
 }
 
 interface JoinedCluster {
@@ -96,7 +108,7 @@ export function planJoinTls(flags: TlsFlags, { members, isFirstMembership }: Joi
 
 /** The connection string with which a new standby cluster follows its upstream. */
 export function upstreamWithTls(dsn: string, flags: TlsFlags): string {
-  return declinesTls(flags) || mayVerifyByEnvironment(dsn) ? dsn : withRemoteTls(dsn);
+  return declinesTls(flags) ? dsn : withRemoteTls(dsn);
 }
 
 export interface ServerTls {
@@ -106,13 +118,27 @@ export interface ServerTls {
 }
 
 /**
- * Plans what a server needs to offer TLS. The placeholder has PostgreSQL's default file names, so that a certificate which the
- * operator installs later takes its place. In the data directory, it also reaches every clone and backup that needs it.
+ * Plans what a server needs to offer TLS, and what the other nodes need to accept its certificate.
  * @param present the server's settings, apart from --set
  * @throws CliError
  */
-export async function planServerTls({ pgdata, set, tlsDsn }: NodeFlags, present: Values): Promise<ServerTls> {
+export async function planServerTls(flags: NodeFlags, present: Values): Promise<ServerTls> {
+  const { pgdata, set, tlsDsn } = flags;
   if (tlsDsn === undefined) return { settings: {}, files: {} };
+  const { settings, files } = await planCertificate(flags, present);
+  const values = new Map([...present, ...Object.entries({ ...set, ...settings })]);
+  const certificate = values.get("ssl_cert_file") ?? defaultTlsFiles.ssl_cert_file;
+  const isPlaceholder = certificate in files || (await isPlaceholderFile(resolve(pgdata, certificate)));
+  if (!isPlaceholder || "pg_replica.advertise_dsn" in set) return { settings, files };
+  const dsn = withDefault(tlsDsn, "sslrootcert", noRootCertificate);
+  return { settings: { ...settings, "pg_replica.advertise_dsn": dsn }, files };
+}
+
+/**
+ * The placeholder has PostgreSQL's default file names, so that a certificate which the operator installs later takes its place.
+ * In the data directory, it also reaches every clone and backup that needs it.
+ */
+async function planCertificate({ pgdata, set }: NodeFlags, present: Values): Promise<ServerTls> {
   const values = new Map([...present, ...Object.entries(set)]);
   const isOn = parseBoolean(values.get("ssl") ?? "") === true;
   const { ssl_cert_file: certFile, ssl_key_file: keyFile } = defaultTlsFiles;

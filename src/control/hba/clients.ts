@@ -16,6 +16,8 @@ export interface Client {
   /** The rules' regular expressions that match. Only the server can tell, because JavaScript has another dialect. */
   readonly patterns: Pick<HbaRule, "databases" | "users">;
   readonly sslmode: string;
+  /** True if it requires channel binding, and so refuses a server that asks for no password or for one in clear text. */
+  readonly needsScram?: boolean;
   /** The password methods that the client is known to pass. */
   readonly passwordMethods: readonly string[];
 }
@@ -44,7 +46,9 @@ export function decidingRules({ rules, ssl }: ServerAccessRules, client: Client)
 
 export function isLockedOut(before: ServerAccessRules, after: ServerAccessRules, client: Client): boolean {
   const working = decidingRules(before, client).filter(({ method }) => method !== "reject");
-  const passes = (rule: HbaRule) => working.some((known) => asksNoMore(rule, known, client.passwordMethods));
+  const isAcceptable = ({ method }: HbaRule) => !client.needsScram || method === "scram-sha-256" || method === "md5";
+  const passes = (rule: HbaRule) =>
+    isAcceptable(rule) && working.some((known) => asksNoMore(rule, known, client.passwordMethods));
   return working.length > 0 && !decidingRules(after, client).some(passes);
 }
 

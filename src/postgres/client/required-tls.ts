@@ -20,10 +20,27 @@ export function withRequiredTls(dsn: string): string {
   return isOpen ? withParameters(dsn, { sslmode: "require" }) : dsn;
 }
 
-/** The same, unless all hosts are on this machine. */
-export function withRemoteTls(dsn: string): string {
-  return hostsOf(dsn).every(isLocalHost) ? dsn : withRequiredTls(dsn);
+/**
+ * True if the environment may make libpq verify the server, which sslmode=require would undo. A weaker PGSSLMODE does not count,
+ * because the processes that will use the string may have another environment.
+ */
+export function mayVerifyByEnvironment(dsn: string): boolean {
+  const { PGSERVICE, PGSSLMODE = "" } = process.env;
+  return !parseConninfo(dsn).get("sslmode") && (PGSERVICE !== undefined || PGSSLMODE.startsWith("verify"));
 }
+
+/** `withRequiredTls`, unless all hosts are on this machine or the environment may ask for more. */
+export function withRemoteTls(dsn: string): string {
+  return hostsOf(dsn).every(isLocalHost) || mayVerifyByEnvironment(dsn) ? dsn : withRequiredTls(dsn);
+}
+
+/** True if the server must prove that it knows the password, which only SCRAM over TLS can do. */
+export function requiresChannelBinding(dsn: string): boolean {
+  return parseConninfo(dsn).get("channel_binding") === "require";
+}
+
+/** With sslmode=require, libpq verifies the server if the file in sslrootcert exists, which is ~/.postgresql/root.crt by default. */
+export const noRootCertificate = "/nonexistent";
 
 /** True if a connection has failed because its server offers no TLS. */
 export function lacksTls(failure: string): boolean {

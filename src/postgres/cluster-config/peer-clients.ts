@@ -11,6 +11,7 @@ import type { Member } from "../../control/state/member.js";
 import { roleOf } from "../access/session-settings.js";
 import type { Inspect } from "../access/types.js";
 import { databaseOf, findPassword, parseConninfo, withParameters } from "../client/conninfo.js";
+import { requiresChannelBinding } from "../client/required-tls.js";
 import { memberName } from "../replication/slots.js";
 import type { Membership } from "./types.js";
 
@@ -46,7 +47,7 @@ export async function peerClients(
     databases: await matching("databases", databaseOf(self.dsn)),
     users: await matching("users", user),
   };
-  const shared = { user, roles: role?.roles ?? [], patterns, sslmode };
+  const shared = { user, roles: role?.roles ?? [], patterns, sslmode, needsScram: requiresChannelBinding(self.dsn) };
   const clients = [];
   for (const peer of peers) {
     const senders = await inspect<{ address: string }>(sendersSql, [memberName(peer.id)]);

@@ -19,7 +19,7 @@ const [, createDirectory = "", secure = ""] =
   /^(install -d [^#]*)#.*\n(pg_replica secure[^#]*)#/m.exec(readFileSync("docs/setup/migration.md", "utf8")) ?? [];
 
 withMachines("securing a running cluster", () => {
-  const network = Network.create(["a", "b", "c", "w", "u", "x", "y"]);
+  const network = Network.create(["a", "b", "c", "w", "u", "x", "y", "m", "n"]);
   const machines: Machine[] = [];
   const boot = async (name: string): Promise<Machine> => {
     const machine = await Machine.boot(await network, name);
@@ -135,6 +135,37 @@ withMachines("securing a running cluster", () => {
       /^2$/,
     );
     await b.waitForCommand(`${cli} doctor`, /^(?![\s\S]*(lacks|credentials))/);
+  });
+
+  test("new nodes verify one another by the password, also beside a root.crt, until secure gives them a CA", async () => {
+    const [m, n] = await Promise.all([boot("m"), boot("n")]);
+    for (const machine of [m, n]) {
+      await machine.run(`ln -s ${bindir}/{pg_*,postgres,psql} /run/bin; cd ${home}; umask 077; ${createDirectory}
+        echo ${"cd".repeat(32)} > secret; echo ${password} > password; echo '*:*:*:postgres:${password}' > .pgpass; mkdir .postgresql
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout /run/key -out .postgresql/root.crt -subj /CN=other
+        chown -R postgres secret password .pgpass .postgresql`);
+    }
+    const options = ({ name, address }: Machine) =>
+      `--node-id ${name} --peers m=${m.address},n=${n.address} --secret-file ${home}/secret --advertise-dsn 'host=${address} user=postgres' --failover-timeout-ms 8000`;
+    const start = `${cli} supervise &>> /var/log/pg_replica.log &`;
+    await m.run(`${cli} init ${options(m)} --pwfile ${home}/password; ${start}`);
+    await n.run(`${cli} join ${options(n)} --from ${m.address} --wait 2min; ${start}`);
+    await m.waitForCommand(`${cli} switchover --candidate n --dry-run`);
+    await m.run(`${cli} switchover --candidate n --yes`);
+    const streams = "SELECT client_dn IS NOT NULL FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE ssl";
+    await n.waitForRows(streams, "f");
+
+    const askForPassword = async (method: string) => {
+      await n.run(`sed -i -E '/^hostssl replication/s/[a-z0-9-]+$/${method}/' ${pgdata}/pg_hba.conf`);
+      await n.sql("SELECT pg_reload_conf()");
+    };
+    await askForPassword("password");
+    await n.waitForCommand(`${cli} doctor || true`, /channel binding required/);
+    await askForPassword("scram-sha-256");
+
+    await n.waitForCommand(`${cli} secure --dry-run`);
+    assert.doesNotMatch(await n.run(`${cli} secure --yes`), /keeps its ssl_cert_file/);
+    await n.waitForRows(streams, "t");
   });
 
   test("a standby cluster with its own peer certificates and no secret keeps its role, and streams over TLS", async () => {

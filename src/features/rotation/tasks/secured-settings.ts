@@ -5,6 +5,7 @@ import { parseBoolean } from "../../../control/config/parameters.js";
 import { splitAddress } from "../../../control/diagnosis/view.js";
 import type { Member } from "../../../control/state/member.js";
 import { databaseOf, parseConninfo, withParameters } from "../../../postgres/client/conninfo.js";
+import { noRootCertificate } from "../../../postgres/client/required-tls.js";
 import { hbaBegin, hbaEnd, replicationRules, withHbaLines } from "../../../postgres/config/settings.js";
 import { splitLines, toRaw } from "../../../postgres/formats/config-file.js";
 
@@ -30,12 +31,10 @@ export interface SecuredServer {
   readonly keeps: string[];
 }
 
-const debianPlaceholder = "/etc/ssl/certs/ssl-cert-snakeoil.pem";
-
 /**
  * Gives the same result once it has been applied.
  * @param address the node's Raft address, whose host its certificate names
- * @param hasPlaceholder true if the server's certificate is the one that `init` creates
+ * @param hasPlaceholder true if the server's certificate is the one that `init` or Debian creates
  */
 export function secureServer(
   values: ReadonlyMap<string, string>,
@@ -47,8 +46,8 @@ export function secureServer(
   const isOn = parseBoolean(values.get("ssl") ?? "") === true;
   const verifies = before.get("sslmode")?.startsWith("verify") === true;
   const certificate = values.get("ssl_cert_file");
-  const isPlaceholder =
-    (hasPlaceholder || certificate === debianPlaceholder) && !verifies && !before.has("sslrootcert");
+  const hasRoot = (before.get("sslrootcert") ?? noRootCertificate) !== noRootCertificate;
+  const isPlaceholder = hasPlaceholder && !verifies && !hasRoot;
   const keepsCertificate = isOn && certificate !== files.cert && !isPlaceholder;
   const keepsCa = isOn && !["", files.ca].includes(values.get("ssl_ca_file") ?? "");
   // These had no effect so far, and would make the server reject the nodes' certificates.

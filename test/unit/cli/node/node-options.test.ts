@@ -16,11 +16,13 @@ import {
   planJoinTls,
   planServerTls,
   upstreamWithTls,
+  withChannelBinding,
   withTlsDsn,
   writeTlsFiles,
 } from "../../../../src/cli/node/node-tls.js";
 import { nodeId, parsePeers } from "../../../../src/cli/node/peers.js";
 import { checkServerTls } from "../../../../src/postgres/checks/server-tls.js";
+import { withRemoteTls } from "../../../../src/postgres/client/required-tls.js";
 import { isPlaceholderFile } from "../../../../src/transport/pki.js";
 
 const flags: NodeFlags = {
@@ -201,6 +203,15 @@ test("the shell's PGSSLMODE keeps sslmode=require out of the advertised string o
     return withTlsDsn(node).tlsDsn;
   });
   assert.deepEqual(advertised, ["host=10.0.0.2 sslmode=require", "host=10.0.0.2 sslmode=require", "host=10.0.0.2"]);
+  // As in set-upstream.
+  assert.equal(withRemoteTls("host=east"), "host=east");
+});
+
+test("channel binding is required only with sslmode=require, and not against the operator's choice", () => {
+  const bound = (advertiseDsn: string) => withChannelBinding(withTlsDsn({ ...node, advertiseDsn })).tlsDsn;
+  assert.equal(bound("host=b"), "host=b sslmode=require channel_binding=require");
+  assert.equal(bound("host=b channel_binding=prefer"), "host=b channel_binding=prefer sslmode=require");
+  for (const mode of ["disable", "verify-full"]) assert.equal(bound(`host=b sslmode=${mode}`), undefined);
 });
 
 test("a standby cluster requires TLS of an upstream on the network, unless the operator declines", () => {
@@ -244,7 +255,9 @@ async function enableTls(pgdata: string, present: Record<string, string>) {
   const tls = await planServerTls(withTlsDsn({ ...node, pgdata }), new Map(Object.entries(present)));
   writeTlsFiles(pgdata, tls);
   assert.deepEqual(await checkServerTls({ pgdata }, new Map(Object.entries({ ...present, ...tls.settings }))), []);
-  return tls.settings;
+  const { "pg_replica.advertise_dsn": dsn, ...others } = tls.settings;
+  assert.equal(dsn, "host=10.0.0.2 sslmode=require sslrootcert=/nonexistent");
+  return others;
 }
 
 test("a server without a certificate gets a placeholder under the default names, which a clone keeps", async (t) => {

@@ -193,6 +193,9 @@ test("a lockout is judged by the first matching rule of each connection attempt"
     ["hostssl replication all all trust clientcert=verify-ca", { sslmode: "require" }, true],
     ["host replication all all md5", {}, true],
     ["host replication all all md5", { passwordMethods: ["md5"] }, false],
+    ["host replication all all md5", { passwordMethods: ["md5"], needsScram: true }, false],
+    ["host replication all all trust", {}, false],
+    ["host replication all all trust", { needsScram: true }, true],
   ];
   const before = { rules: rules(working), ssl: true };
   for (const [added, changes, expected] of cases) {

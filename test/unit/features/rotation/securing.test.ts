@@ -19,11 +19,12 @@ test("the first credentials open only with the secret and the private key of the
     assert.throws(attempt, /not encrypted with a secret/);
 });
 
-const placeholder = { ssl: "on", ssl_cert_file: "/etc/ssl/certs/ssl-cert-snakeoil.pem" };
+const placeholder = { ssl: "on", ssl_cert_file: "server.crt" };
 const servers: Array<[string, Record<string, string>, string, string[], RegExp]> = [
   ["without TLS", { ssl_ca_file: "unused" }, "host=a sslmode=disable", [], /verify-full.*node.crt/],
   ["on another address than its agent", {}, "host=other", [], /verify-ca/],
   ["with Debian's placeholder", placeholder, "host=a", [], /verify-full/],
+  ["with the placeholder of init", placeholder, "host=a sslrootcert=/nonexistent", [], /ca\.crt.*verify-full/],
   ["with its own certificate", { ssl: "true" }, "host=a", ["ssl_cert_file"], /require.*node.crt/],
   [
     "with its own CA",
@@ -35,7 +36,7 @@ const servers: Array<[string, Record<string, string>, string, string[], RegExp]>
 ];
 for (const [what, values, dsn, keeps, login] of servers) {
   test(`a server ${what} keeps ${keeps.join(" and ") || "no certificate"}, also in a second run`, () => {
-    const first = secureServer(new Map(Object.entries(values)), dsn, "a:7400");
+    const first = secureServer(new Map(Object.entries(values)), dsn, "a:7400", values === placeholder);
     assert.deepEqual(first.keeps, keeps);
     assert.match(first.dsn, login);
     for (const name of keeps) assert(!(name in first.settings));
