@@ -65,7 +65,7 @@ export interface CliFeature {
   /** For `doctor` on a machine without a node. Returns a result for each service that the feature runs there. */
   checkWithoutNode?(): Promise<ReadonlyArray<{ readonly subject: string; readonly findings: readonly Finding[] }>>;
   hasStaleCredentials?(view: NodeView, node: string): boolean;
-  afterRemoval?(agent: AgentClient, node: string, yes: boolean, terminal: Terminal): Promise<void>;
+  afterRemoval?(agent: AgentClient, node: string, keepsCredentials: boolean, terminal: Terminal): Promise<void>;
   /** What the operator must know before confirming `force-quorum`. */
   describeForceQuorum?(state: ControlState, revokesKeys: boolean): string[];
   /** For `join --from-repository`. Returns the function that fills the clone's staging directory. */

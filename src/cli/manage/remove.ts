@@ -15,6 +15,7 @@ import { warnOfUnloggedData } from "./unlogged.js";
 export interface RemoveOptions extends ChangeOptions {
   /** Allows removing the primary, after a switchover. */
   readonly force: boolean;
+  readonly keepsCredentials: boolean;
   /** How long to wait for the removal. */
   readonly deadlineMs: number;
 }
@@ -43,6 +44,10 @@ export async function runRemove(
   }
   warnOfCommits(before, terminal, { removed: [node], ...(isPrimary && { successor: null }) });
   const loss = isPrimary && healthyPrimary(before) !== undefined ? await warnOfUnloggedData(agent, terminal) : "";
+  if (!options.keepsCredentials)
+    terminal.note(
+      "if setup created the cluster, its passwords and secret are replaced too, unless you add --keep-credentials",
+    );
   if (!(await isAgreed(terminal, what + loss, options))) return;
   if (isPrimary) await switchOver(agent, before, options.deadlineMs, terminal);
   const isGone = async () => {
@@ -71,7 +76,8 @@ export async function runRemove(
     );
   }
   terminal.print(`${node} is no longer a member`);
-  for (const feature of cliFeatures.parts) await feature.afterRemoval?.(agent, node, options.yes, terminal);
+  for (const feature of cliFeatures.parts)
+    await feature.afterRemoval?.(agent, node, options.keepsCredentials, terminal);
 }
 
 /** Shuts the primary down cleanly. If it is dead or partitioned, this becomes the failover that is due anyway. */

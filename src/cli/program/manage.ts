@@ -31,6 +31,7 @@ interface RestartFlags extends TimedFlags, DrainFlags {
 }
 
 interface RemoveFlags extends TimedFlags {
+  readonly keepCredentials?: boolean;
   readonly force?: boolean;
 }
 
@@ -57,10 +58,16 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
     });
   withChange(withTarget(program.command("remove <node>").description("remove a node from the cluster permanently")))
     .option("--force", "allow removing the primary, after promoting another node")
+    .option("--keep-credentials", "do not replace the passwords and the cluster secret, which the node has")
     .option("--timeout <seconds>", "how long to wait for the removal", seconds(1, 3600), 60)
     .action(async (node: string, flags: RemoveFlags) => {
       const { runRemove } = await import("../manage/remove.js");
-      const options = { ...changeOf(flags), force: flags.force === true, deadlineMs: flags.timeout * 1000 };
+      const options = {
+        ...changeOf(flags),
+        force: flags.force === true,
+        keepsCredentials: flags.keepCredentials === true,
+        deadlineMs: flags.timeout * 1000,
+      };
       await runRemove(await agentOf(flags), node, options, terminal);
     });
   withChange(withTarget(program.command("flush").description("cancel the scheduled switchover or scheduled restarts")))

@@ -80,7 +80,9 @@ withMachines("the manual's procedures", () => {
     await type(db3, blocks("nodes", "A lost disk")[0]?.replace("TOKEN", await newToken(db1)));
     await expectReady(db1);
     db3.destroy();
-    await type(db1, blocks("nodes", "A lost host")[0]);
+    const [remove, rotateCa] = blocks("nodes", "A lost host");
+    assert.match(await type(db1, remove), /The rotation is complete/);
+    await type(db1, rotateCa);
     assert.match(await join(db4, await newToken(db1)), new RegExp(`${/All checks passed/.source} on db1, db2, db4`));
   });
 

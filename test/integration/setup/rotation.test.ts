@@ -60,7 +60,7 @@ withMachines("rotating the credentials", () => {
     network?.close();
   });
 
-  test("remove offers a rotation, and doctor warns that the removed node has the credentials", async () => {
+  test("doctor warns that a node has the credentials if its removal has kept them", async () => {
     assert(existsSync("/usr/sbin/pgbouncer"), "pgbouncer is missing; install Debian's package");
     network = await Network.create(["a", "b", "c", "w"]);
     const boot = (name: string) => Machine.boot(network, name);
@@ -90,11 +90,7 @@ withMachines("rotating the credentials", () => {
       "PGPASSWORD=secret psql -XAt 'host=127.0.0.1 port=6432 user=app dbname=postgres' -c 'SELECT 1'",
     );
 
-    const answers = [
-      [/remove c.*\[y\/N\]/, "y"],
-      [/Replace them now\?/, "n"],
-    ] as const;
-    assert.match(await a.run("pg_replica remove c", { answers }), /Replace them now[\s\S]*pg_replica rotate all/);
+    assert.match(await a.run("pg_replica remove c --yes --keep-credentials"), /pg_replica rotate all/);
     // The removal can commit without this node.
     await b.waitForCommand(
       warnings,
@@ -248,4 +244,21 @@ withMachines("rotating the credentials", () => {
       assert.doesNotMatch(await b.run(join), /has received/);
     });
   }
+
+  test("remove shuts the machine out, and removes it even while that is impossible", async () => {
+    await c.run(`rm -rf /run/copy; cp -r ${files} /run/copy`);
+    await w.run(stop);
+    await a.waitForCommand("pg_replica rotate secret --dry-run || true", /node "w" is unreachable/);
+    assert.match(
+      await a.run("pg_replica remove c --yes", { status: 1 }),
+      /c was removed, but still has .*node "w" is unreachable[\s\S]*pg_replica rotate password secret/,
+    );
+    await c.run(`${stop}; pg_replica list ${remote(a)}; ${login(a, "replicator")} -c ''`);
+
+    assert.match(await a.run("pg_replica remove w --yes"), /rotation is complete[\s\S]*pg_replica rotate ca/);
+    assert.match(await c.run(`pg_replica list ${remote(a)} || true`), /secret/);
+    for (const role of ["replicator", "postgres"])
+      assert.match(await c.run(`${login(a, role)} -c ''`, refused), /password authentication failed/);
+    assert.match(await a.run(warnings), /still have the CA/);
+  });
 });

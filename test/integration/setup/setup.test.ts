@@ -265,7 +265,7 @@ withMachines("setup", () => {
         await w.run("pg_replica list", { status: 1 }),
         /Node "w" is stopped. Start it with "pg_replica setup"/,
       );
-      await b.waitForCommand("pg_replica remove w --yes");
+      await b.waitForCommand("pg_replica remove w --yes --keep-credentials");
       await b.run("pg_replica rotate secret --yes");
       await w.run("pg_replica setup --timeout 1", { status: 1 });
       await w.waitForCommand("pg_replica doctor || true", /credentials do not appear to match.*setup --join TOKEN/);

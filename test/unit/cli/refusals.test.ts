@@ -69,7 +69,8 @@ test("a removal whose answer times out fails only if the node is still a member"
   });
   const client = await findAgent({ socket: agent.path });
   const terminal = fakeTerminal();
-  const remove = () => runRemove(client, "b", { ...change, force: false, deadlineMs: 1 }, terminal);
+  const remove = () =>
+    runRemove(client, "b", { ...change, force: false, keepsCredentials: false, deadlineMs: 1 }, terminal);
   await assert.rejects(remove(), /did not commit/);
   await remove();
   assert.ok(terminal.lines.includes("b is no longer a member"));
@@ -78,7 +79,7 @@ test("a removal whose answer times out fails only if the node is still a member"
 test("a timeout exits with status 1 and reports the last state", async () => {
   agent = await startFakeAgent((command) => (command === "remove" ? "asked" : primaryView()));
   const client = await findAgent({ socket: agent.path });
-  const remove = { ...change, force: false, deadlineMs: 1 };
+  const remove = { ...change, keepsCredentials: false, force: false, deadlineMs: 1 };
   await refuses(
     runRemove(client, "b", remove, fakeTerminal()),
     1,

@@ -84,24 +84,31 @@ for (const which of [pooler, proxy]) {
     assert.deepEqual([...installedDirectories()], [[port, directory]]);
   });
 
-  testSample<Given>(`a ${name}'s migration changes no setting but to apply the access rules, and can be repeated`, which, ({ root }) => {
-    const directory = join(root, name);
-    const paths = files.poolerPaths(directory);
-    const contents = () => readdirSync(directory).map((file) => [file, textOf(join(directory, file))]);
-    const settings = () => textOf(paths.config).replace(`%include ${paths.version}\n`, "");
-    const [original, before] = [contents(), settings()];
-    migrateUnits(directory, (program) => program !== "/usr/bin/pg_replica");
-    assert.deepEqual(contents(), original, "the units run another installation");
-    migrateDirectory(directory);
-    assert.equal(files.iniSetting(before, "auth_type"), name === "proxy" ? "hba" : "scram-sha-256");
-    assert.equal(settings(), before.replace("auth_type = scram-sha-256", `auth_type = hba\nauth_hba_file = ${paths.hba}`));
-    assert(existsSync(paths.hba));
-    const included = textOf(paths.config).match(/(?<=^%include ).*/gm) ?? [];
-    assert.deepEqual(included.filter(existsSync), [paths.primary, paths.version, paths.local]);
-    const migrated = contents();
-    migrateDirectory(directory);
-    assert.deepEqual(contents(), migrated);
-  });
+  testSample<Given>(
+    `a ${name}'s migration changes no setting but to apply the access rules, and can be repeated`,
+    which,
+    ({ root }) => {
+      const directory = join(root, name);
+      const paths = files.poolerPaths(directory);
+      const contents = () => readdirSync(directory).map((file) => [file, textOf(join(directory, file))]);
+      const settings = () => textOf(paths.config).replace(`%include ${paths.version}\n`, "");
+      const [original, before] = [contents(), settings()];
+      migrateUnits(directory, (program) => program !== "/usr/bin/pg_replica");
+      assert.deepEqual(contents(), original, "the units run another installation");
+      migrateDirectory(directory);
+      assert.equal(files.iniSetting(before, "auth_type"), name === "proxy" ? "hba" : "scram-sha-256");
+      assert.equal(
+        settings(),
+        before.replace("auth_type = scram-sha-256", `auth_type = hba\nauth_hba_file = ${paths.hba}`),
+      );
+      assert(existsSync(paths.hba));
+      const included = textOf(paths.config).match(/(?<=^%include ).*/gm) ?? [];
+      assert.deepEqual(included.filter(existsSync), [paths.primary, paths.version, paths.local]);
+      const migrated = contents();
+      migrateDirectory(directory);
+      assert.deepEqual(contents(), migrated);
+    },
+  );
 
   testSample<Given>(
     `writing a ${name}'s directory again keeps its certificate and the operator's settings`,

@@ -33,11 +33,15 @@ export function describePlan({ steps, nodes, skipped, roles }: RotationPlan): st
     .join("\n");
 }
 
-/** A standby cluster is known by its slot, even while it is down. Returns null if none is affected. */
-export function standbyClusterAdvice({ credentials }: RotationPlan, view: NodeView): string | null {
+/** A standby cluster is known by its slot, even while it is down. */
+export function hasStandbyCluster(view: NodeView): boolean {
   const slots = [...(view.retention?.slots ?? []), ...view.members.flatMap(({ foreignSlots = [] }) => foreignSlots)];
-  if (credentials.every((credential) => credential === "secret") || !slots.some(({ name }) => isStandbySlot(name)))
-    return null;
+  return slots.some(({ name }) => isStandbySlot(name));
+}
+
+/** Returns null if no standby cluster is affected. */
+export function standbyClusterAdvice({ credentials }: RotationPlan, view: NodeView): string | null {
+  if (credentials.every((credential) => credential === "secret") || !hasStandbyCluster(view)) return null;
   return 'A standby cluster that shares the credentials stops following until it has the new ones. After the rotation, run "pg_replica token create --uses N" here, and "pg_replica setup --follow TOKEN" on each of its N data nodes.';
 }
 

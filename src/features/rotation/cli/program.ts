@@ -34,7 +34,7 @@ export const cli: CliPart = {
     return { data: { lacks }, lines: [`The cluster lacks ${list}. To add them while it runs: pg_replica secure`] };
   },
   hasStaleCredentials: ({ credentials }, node) => credentials?.leftOut.includes(node) === true,
-  afterRemoval: async (...args) => (await import("./offer.js")).offerRotation(...args),
+  afterRemoval: async (...args) => (await import("./removal.js")).revokeCredentials(...args),
 };
 
 interface RotateFlags extends TimedFlags {

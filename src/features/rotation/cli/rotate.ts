@@ -39,22 +39,36 @@ export async function runRotate(agent: AgentClient, options: RotateOptions, term
 
 async function start(agent: AgentClient, options: RotateOptions, terminal: Terminal): Promise<void> {
   const { plan, statuses } = await makePlan(agent, options).catch(rethrowForCli);
-  const clients = [...statuses.values()].flatMap((status) => status.clients);
-  const lockedOut = clients.filter(({ role }) => plan.roles.includes(role));
   await adviseStandbyCluster(agent, plan, terminal);
-  if (lockedOut.length > 0 && !options.force) {
-    throw new CliError(
-      "cannot-rotate",
-      `other programs are logged in with the passwords: ${describeClients(lockedOut)}`,
-      lockedOut.every(({ application }) => isStandbySlot(application))
-        ? "That is a standby cluster. Add --force, and then give it the new credentials."
-        : "Give them roles of their own. Or add --force, and then give them the new passwords.",
-    );
-  }
+  if (!options.force) requireNoLockout(plan, statuses);
   terminal.print(describePlan(plan));
   if (!(await isAgreed(terminal, `replace ${describeCredentials(plan.credentials)}`, options))) return;
   const id = await startOperation(agent, plan, terminal);
   await accompany(agent, id, plan, options, terminal, progressPrinter(terminal));
+}
+
+/** Plans a rotation that is part of another command. @throws CliError */
+export async function planUnattended(agent: AgentClient, request: RotationRequest): Promise<RotationPlan> {
+  const { plan, statuses } = await makePlan(agent, request).catch(rethrowForCli);
+  requireNoLockout(plan, statuses);
+  return plan;
+}
+
+export async function runUnattended(agent: AgentClient, plan: RotationPlan, terminal: Terminal): Promise<void> {
+  const id = await startOperation(agent, plan, terminal);
+  await accompany(agent, id, plan, { yes: true, isConfirmed: false }, terminal, progressPrinter(terminal));
+}
+
+function requireNoLockout({ roles }: RotationPlan, statuses: ReadonlyMap<string, RotationStatus>): void {
+  const lockedOut = [...statuses.values()].flatMap(({ clients }) => clients).filter(({ role }) => roles.includes(role));
+  if (lockedOut.length === 0) return;
+  throw new CliError(
+    "cannot-rotate",
+    `other programs are logged in with the passwords: ${describeClients(lockedOut)}`,
+    lockedOut.every(({ application }) => isStandbySlot(application))
+      ? "That is a standby cluster. Add --force, and then give it the new credentials."
+      : "Give them roles of their own. Or add --force, and then give them the new passwords.",
+  );
 }
 
 async function makePlan(agent: AgentClient, request: RotationRequest) {
@@ -117,7 +131,7 @@ async function accompany(
   agent: AgentClient,
   id: number,
   plan: RotationPlan,
-  { yes, isConfirmed }: RotateOptions,
+  { yes, isConfirmed }: Pick<RotateOptions, "yes" | "isConfirmed">,
   terminal: Terminal,
   print: (operation: Operation) => void,
 ): Promise<void> {
