@@ -202,6 +202,19 @@ scenario(
   },
 );
 
+scenario("the page of an idle cluster gets only heartbeats, and stays connected", async (cluster) => {
+  await onPage(cluster, "db2", async (page) => {
+    await page.evaluate(`
+      globalThis.heartbeats = 0;
+      const source = new EventSource("/events?changes");
+      source.addEventListener("state", () => (heartbeats = 0));
+      source.addEventListener("heartbeat", () => heartbeats++);
+    `);
+    await waitInPage(page, "heartbeats >= 4");
+    assert(!(await pillsOf(page)).includes("connection lost"));
+  });
+});
+
 scenario("the page says when commits wait, and when they have only one copy", async (cluster) => {
   const { primary, standby, other } = await standbysOf(cluster);
   await onPage(cluster, standby, async (page) => {
