@@ -4,7 +4,7 @@
  * token has been revoked.
  *
  * A client gets the state at every tick, unless it asks only for changes, as the status page does. It then gets a small
- * heartbeat while nothing but the clocks has changed.
+ * heartbeat while nothing but clocks and WAL positions has changed.
  */
 
 import type { Writable } from "node:stream";

@@ -118,10 +118,12 @@ export interface PageState extends PageCards {
   readonly takesChanges: boolean;
 }
 
-/** The values of the state that change merely because time passes. */
-export interface PageHeartbeat extends Pick<PageState, "atMs" | "leaseRemainingMs"> {
-  /** In the order of the members. */
-  readonly lastSeenMs: ReadonlyArray<PageMember["lastSeenMs"]>;
+/** The values that never stand still: clocks and WAL positions. Even an idle primary writes WAL, to check its health. */
+export interface PageHeartbeat extends Pick<PageState, "atMs" | "leaseRemainingMs" | "archive"> {
+  /** In the order of the state's members. */
+  readonly members: ReadonlyArray<Pick<PageMember, "lsn" | "lagBytes" | "lastSeenMs">>;
+  /** In the order of the state's slots. */
+  readonly retainedBytes: ReadonlyArray<PageSlot["retainedBytes"]>;
 }
 
 export interface PageEvent {
@@ -188,9 +190,20 @@ export function pageState(fullView: NodeView, takesChanges: boolean, nowMs: numb
   };
 }
 
-export function splitHeartbeat({ atMs, leaseRemainingMs, members, ...others }: PageState) {
-  const heartbeat: PageHeartbeat = { atMs, leaseRemainingMs, lastSeenMs: members.map(({ lastSeenMs }) => lastSeenMs) };
-  return { heartbeat, rest: { ...others, members: members.map((member) => ({ ...member, lastSeenMs: null })) } };
+export function splitHeartbeat({ atMs, leaseRemainingMs, archive, members, slots, ...others }: PageState) {
+  const heartbeat: PageHeartbeat = {
+    atMs,
+    leaseRemainingMs,
+    archive,
+    members: members.map(({ lsn, lagBytes, lastSeenMs }) => ({ lsn, lagBytes, lastSeenMs })),
+    retainedBytes: slots.map(({ retainedBytes }) => retainedBytes),
+  };
+  const rest = {
+    ...others,
+    members: members.map((member) => ({ ...member, lsn: null, lagBytes: null, lastSeenMs: null })),
+    slots: slots.map((slot) => ({ ...slot, retainedBytes: null })),
+  };
+  return { heartbeat, rest };
 }
 
 function pageReadiness(view: NodeView, findings: readonly Diagnosis[]): PageReadiness {

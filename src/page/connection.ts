@@ -13,9 +13,13 @@ const retryMs = 400;
 /** How often to retry the page's own node while connected to another. */
 const homeEveryMs = 2000;
 
-function withHeartbeat(state: PageState, { lastSeenMs, ...clocks }: PageHeartbeat): PageState {
-  const members = state.members.map((member, index) => ({ ...member, lastSeenMs: lastSeenMs[index] ?? null }));
-  return { ...state, ...clocks, members };
+function withHeartbeat(state: PageState, { members, retainedBytes, ...others }: PageHeartbeat): PageState {
+  return {
+    ...state,
+    ...others,
+    members: state.members.map((member, index) => ({ ...member, ...members[index] })),
+    slots: state.slots.map((slot, index) => ({ ...slot, retainedBytes: retainedBytes[index] ?? null })),
+  };
 }
 
 export class Connection {

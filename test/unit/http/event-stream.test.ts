@@ -23,16 +23,25 @@ test("a history entry from just after the first client connected is sent", (t) =
   assert.match(next(), /^event: history\n.*just now/);
 });
 
-test("a reader of changes gets only a heartbeat while the clocks advance, and the others get four states a second", (t) => {
+test("a reader of changes gets only a heartbeat while clocks and positions advance, and the others get four states a second", (t) => {
   t.mock.timers.enable({ apis: ["setInterval", "Date"] });
   let paused = false;
+  const slots = Array.from(
+    { length: 100 },
+    (_, index) => ({ name: `s${index}`, plugin: null, restartLsn: "1/0" }) as const,
+  );
   const view = primaryView();
   const stream = new EventStream(
     () => ({
       ...view,
       paused,
       self: { ...view.self, leaseRemainingMs: 3000 - (Date.now() % 700) },
-      members: view.members.map((member) => ({ ...member, lastSeenMs: Date.now() % 90 })),
+      members: view.members.map((member) => ({
+        ...member,
+        lastSeenMs: Date.now() % 90,
+        lsn: `1/${Date.now()}` as const,
+      })),
+      retention: { slots, nativeSlots: [], lostSlots: [], archivedLsn: "1/0" },
     }),
     () => false,
   );
@@ -55,9 +64,15 @@ test("a reader of changes gets only a heartbeat while the clocks advance, and th
   const [changes, all] = [connect(true), connect(false)];
   assert.deepEqual(names(changes()), ["history", "state"]);
   tick(4);
-  assert.deepEqual(names(all()), ["history", "state", "state", "state", "state", "state"]);
-  const heartbeat = { atMs: 1000, leaseRemainingMs: 2700, lastSeenMs: view.members.map(() => 10) };
-  assert.deepEqual(changes(), [`event: heartbeat\ndata: ${JSON.stringify(heartbeat)}\n\n`]);
+  const states = all();
+  assert.deepEqual(names(states), ["history", "state", "state", "state", "state", "state"]);
+  const [beat = "", ...more] = changes();
+  assert.deepEqual(more, []);
+  assert.match(
+    beat,
+    /^event: heartbeat\ndata: \{"atMs":1000,"leaseRemainingMs":2700,.*"lsn":"1\/1000".*"retainedBytes":\[4096,/,
+  );
+  assert(beat.length * 10 < (states.at(-1)?.length ?? 0));
 
   // This reader connects in a state that lasts for less than a tick.
   paused = true;
