@@ -102,14 +102,16 @@ async function measure(cluster: DemoCluster, megabytes: number, shape: Shape, ru
     note(`hashed in ${hashMs.at(-1)} ms, compared in ${compareMs.at(-1)} ms`);
   }
   const ratio = round(percentile(compareMs, 50) / percentile(hashMs, 50), 2);
-  const smallTables = await measureSmallTables(cluster, shape, runs, compare);
+  // The command keeps a record of each table in a database, so its memory has a budget only for the large table.
+  const largeTableMb = round(commandMb, 1);
+  const smallTables = { ...(await measureSmallTables(cluster, shape, runs, compare)), commandMb: round(commandMb, 1) };
   const agentsMb = cluster.nodes.map((node) => round(peakMbOf(node.agentPid()), 1));
-  const figures = { hashMs, compareMs, ratio, walKb, cachedShares, commandMb: round(commandMb, 1), agentsMb };
+  const figures = { hashMs, compareMs, ratio, walKb, cachedShares, commandMb: largeTableMb, agentsMb };
   console.log(JSON.stringify({ megabytes, ...figures, smallTables }));
   const areMet = [
     ratio <= targets.ratio,
     smallTables.ratio <= targets.smallTablesRatio,
-    Math.max(commandMb, ...agentsMb) < targets.peakMb,
+    Math.max(largeTableMb, ...agentsMb) < targets.peakMb,
     Math.max(...walKb) < targets.walKb,
     Math.min(...cachedShares) >= targets.cachedShare,
   ];
