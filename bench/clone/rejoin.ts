@@ -1,6 +1,6 @@
 /**
  * Measures `prepare` on real servers without agents: the speed of a re-clone, alternating with plain pg_basebackup, and
- * the fraction of the database that a rewind of a small divergence transfers.
+ * the fraction of the database that a rewind of a small divergence transfers. `many-files.ts` has the rest.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { loadavg, tmpdir } from "node:os";
@@ -12,11 +12,14 @@ import { caughtUp, diverge, makeStandby, RejoinServer } from "../../test/integra
 import { round, summarize } from "../lib/statistics.js";
 import { ByteCounter } from "./byte-counter.js";
 import { fill, numberFrom, plainCopy, timed } from "./copies.js";
+import { measureManyFiles } from "./many-files.js";
 
-const floors = { rebuildSpeed: 0.9, rewindShare: 0.05 };
+const floors = { rebuildSpeed: 0.9, rewindShare: 0.05, rewindCpu: 1.3, deletionMemory: 1.2 };
 
-const usage = `rejoin.sh [--json] [--gigabytes N] [--rounds N] [--max-wal-size SIZE] [--wal-keep-size SIZE] [--dir DIR]
+const usage = `rejoin.sh [--json] [--only size|files] [--files N] [--gigabytes N] [--rounds N] [--max-wal-size SIZE] [--wal-keep-size SIZE] [--dir DIR]
   --json            one JSON object as the last line
+  --only            measure only the large cluster, or only the one with many files
+  --files           of that one (default 80000)
   --gigabytes       size of the cluster (default 5; needs four times as much disk)
   --rounds          copies of each kind (default 3)
   --max-wal-size    of the servers (default 1GB, PostgreSQL's own)
@@ -25,6 +28,8 @@ const usage = `rejoin.sh [--json] [--gigabytes N] [--rounds N] [--max-wal-size S
 
 interface Options {
   readonly json: boolean;
+  readonly only: string | undefined;
+  readonly files: number;
   readonly gigabytes: number;
   readonly rounds: number;
   readonly maxWalSize: string;
@@ -36,6 +41,8 @@ function readOptions(): Options {
   const { values } = parseArgs({
     options: {
       json: { type: "boolean", default: false },
+      only: { type: "string" },
+      files: { type: "string", default: "80000" },
       gigabytes: { type: "string", default: "5" },
       rounds: { type: "string", default: "3" },
       "max-wal-size": { type: "string", default: "1GB" },
@@ -48,9 +55,14 @@ function readOptions(): Options {
     console.log(usage);
     process.exit(0);
   }
-  const number = (name: "gigabytes" | "rounds", least: number) => numberFrom(least, `--${name}`, values[name]);
+  if (![undefined, "size", "files"].includes(values.only))
+    throw new Error(`--only takes size or files, not "${values.only}"`);
+  const number = (name: "files" | "gigabytes" | "rounds", least: number) =>
+    numberFrom(least, `--${name}`, values[name]);
   return {
     json: values.json,
+    only: values.only,
+    files: number("files", 1000),
     gigabytes: number("gigabytes", 0.1),
     rounds: Math.floor(number("rounds", 1)),
     maxWalSize: values["max-wal-size"],
@@ -101,7 +113,7 @@ async function rewind(node: RejoinServer, source: RejoinServer, counter: ByteCou
 
 const dsnThrough = (counter: ByteCounter) => `host=127.0.0.1 port=${counter.port} user=postgres dbname=postgres`;
 
-async function measure(options: Options, directory: string): Promise<Record<string, unknown>> {
+async function measure(options: Options, directory: string): Promise<Result> {
   const a = await RejoinServer.create("a", directory, { checksums: true });
   const b = await RejoinServer.create("b", directory, { checksums: true });
   const settings = [
@@ -171,6 +183,34 @@ async function measure(options: Options, directory: string): Promise<Record<stri
   }
 }
 
+type Result = Record<string, unknown> & { readonly floors: Record<string, { limit: number; held: boolean }> };
+
+async function reportSize(options: Options, directory: string): Promise<Result> {
+  const result = await measure(options, directory);
+  console.log(
+    `full copy: ${result.rebuildSeconds} s beside ${result.plainSeconds} s of plain pg_basebackup, speed ratio ${result.rebuildSpeedRatio} (target ${floors.rebuildSpeed})\n` +
+      `rewind: ${result.rewindMovedMB} MB of ${result.clusterMB} MB moved, ${round(Number(result.rewindMovedShare) * 100, 2)} % (target ${floors.rewindShare * 100} %), ${result.rewindSeconds} s`,
+  );
+  return result;
+}
+
+async function reportFiles({ files, rounds }: Options, directory: string): Promise<Result> {
+  const found = await measureManyFiles(directory, files, rounds);
+  const cpuRatio = round(found.rewindCpuSeconds / found.plainRewindCpuSeconds, 2);
+  const memoryRatio = round(found.deletionMB / found.smallDeletionMB, 2);
+  console.log(
+    `rewind of ${files} files: ${found.rewindCpuSeconds} s of CPU time beside ${found.plainRewindCpuSeconds} s of plain pg_rewind, ratio ${cpuRatio} (target ${floors.rewindCpu})\n` +
+      `deletion: ${found.deletionMB} MB of memory beside ${found.smallDeletionMB} MB for a quarter of the files, ratio ${memoryRatio} (target ${floors.deletionMemory})`,
+  );
+  return {
+    manyFiles: { files, ...found, cpuRatio, memoryRatio },
+    floors: {
+      rewindCpu: { limit: floors.rewindCpu, held: cpuRatio <= floors.rewindCpu },
+      deletionMemory: { limit: floors.deletionMemory, held: memoryRatio <= floors.deletionMemory },
+    },
+  };
+}
+
 function note(text: string): void {
   console.error(text);
 }
@@ -180,14 +220,11 @@ async function main(): Promise<number> {
   const directory = mkdtempSync(join(options.dir, "pg_replica-rejoin-"));
   own(directory);
   try {
-    const result = await measure(options, directory);
-    console.log(
-      `full copy: ${result.rebuildSeconds} s beside ${result.plainSeconds} s of plain pg_basebackup, speed ratio ${result.rebuildSpeedRatio} (target ${floors.rebuildSpeed})\n` +
-        `rewind: ${result.rewindMovedMB} MB of ${result.clusterMB} MB moved, ${round(Number(result.rewindMovedShare) * 100, 2)} % (target ${floors.rewindShare * 100} %), ${result.rewindSeconds} s`,
-    );
+    const size = options.only === "files" ? null : await reportSize(options, directory);
+    const files = options.only === "size" ? null : await reportFiles(options, directory);
+    const result = { ...size, ...files, floors: { ...size?.floors, ...files?.floors } };
     if (options.json) console.log(JSON.stringify(result));
-    const held = Object.values(result.floors as Readonly<Record<string, { readonly held: boolean }>>);
-    return held.every((floor) => floor.held) ? 0 : 1;
+    return Object.values(result.floors).every((floor) => floor.held) ? 0 : 1;
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }

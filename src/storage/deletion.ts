@@ -4,12 +4,14 @@
  * `npm run lint` forbids recursive removals elsewhere, and those three grounds outside the
  * "Critical files" in docs/internals/architecture.md.
  *
- * No function here follows a symbolic link below its path. Only `emptyDirectoryExcept` fails if the path does not exist.
+ * Their memory does not grow with the number of files. No function here follows a symbolic link below its path. Only `emptyDirectoryExcept` fails if the path does not exist.
  */
 
 import { type Dirent, existsSync, lstatSync, readdirSync, rmdirSync, rmSync, unlinkSync } from "node:fs";
-import { rm } from "node:fs/promises";
+import { lstat, rm, unlink } from "node:fs/promises";
 import { join } from "node:path";
+import { isMissing } from "./durable-file.js";
+import { entriesSync, walk, walkSync } from "./walk.js";
 
 /** Why files may be deleted (docs/internals/deletions.md). It is for the reader and for lint, and does not change the removal. */
 export type Ground =
@@ -22,26 +24,38 @@ export type Ground =
   /** pg_replica created the files, in a place that was empty or that has a name of its own. */
   | "own";
 
-export function removeTree(path: string, _ground: Ground): Promise<void> {
-  return rm(path, { recursive: true, force: true });
+/** How many files are removed at a time. More would leave the agent no thread for its Raft log. */
+const concurrency = 4;
+
+/**
+ * Removes the files as it finds them, because Node.js would first list a whole directory, and then start a request for every
+ * entry. Node.js removes what is left: the directories, and any file whose name is not valid UTF-8.
+ */
+export async function removeTree(path: string, _ground: Ground): Promise<void> {
+  if ((await lstat(path).catch(unlessMissing))?.isDirectory()) {
+    const below = walk(path);
+    const removeFiles = async () => {
+      for await (const found of below) if (!found.entry.isDirectory()) await unlink(found.path).catch(unlessMissing);
+    };
+    await Promise.all(Array.from({ length: concurrency }, removeFiles));
+  }
+  await rm(path, { recursive: true, force: true });
 }
 
 /** @param maxRetries for a directory in which a process that has just been killed may still create files */
 export function removeTreeSync(path: string, _ground: Ground, { maxRetries = 0 } = {}): void {
+  for (const found of lstatSync(path, { throwIfNoEntry: false })?.isDirectory() ? walkSync(path) : []) {
+    try {
+      if (!found.entry.isDirectory()) unlinkSync(found.path);
+    } catch (error) {
+      unlessMissing(error);
+    }
+  }
   rmSync(path, { recursive: true, force: true, maxRetries });
 }
 
-/** Like `removeTreeSync`, but faster in Node.js 20, whose `rmSync` looks at every file before it removes it. */
-export function removeLargeTreeSync(path: string, ground: Ground): void {
-  if (lstatSync(path, { throwIfNoEntry: false })?.isDirectory() === true) {
-    for (const entry of readdirSync(path, { withFileTypes: true })) {
-      // A name that is not valid UTF-8 is left to `rmSync`.
-      if (entry.name.includes("\ufffd")) continue;
-      if (entry.isDirectory()) removeLargeTreeSync(`${path}/${entry.name}`, ground);
-      else unlinkSync(`${path}/${entry.name}`);
-    }
-  }
-  removeTreeSync(path, ground);
+function unlessMissing(error: unknown): undefined {
+  if (!isMissing(error)) throw error;
 }
 
 /** Removes the contents of a directory. If `path` itself is a link, that empties its target. */
@@ -71,11 +85,16 @@ export function removeTreeExcept(path: string, ground: Ground, exceptions: Excep
 
 /** Like `removeTreeExcept`, but keeps the directory itself, which must exist. */
 export function emptyDirectoryExcept(directory: string, ground: Ground, exceptions: Exceptions): void {
-  for (const entry of readdirSync(directory, { withFileTypes: true })) {
-    const path = join(directory, entry.name);
-    if (exceptions.keepsEntry(entry, path)) continue;
-    if (entry.isFile()) unlinkSync(path);
-    else removeTreeExcept(path, ground, exceptions);
+  // Read the directory until it has no file to remove. Some network file systems skip entries while it shrinks.
+  for (let hasRemoved = true; hasRemoved; ) {
+    hasRemoved = false;
+    for (const entry of entriesSync(directory)) {
+      const path = join(directory, entry.name);
+      if (exceptions.keepsEntry(entry, path)) continue;
+      if (entry.isFile()) unlinkSync(path);
+      else removeTreeExcept(path, ground, exceptions);
+      hasRemoved ||= entry.isFile();
+    }
   }
 }
 

@@ -3,6 +3,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { debianConfigRoot, isListing } from "../../postgres/config/debian-listing.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
+import { entriesSync } from "../../storage/walk.js";
 import { queryProgram, runSystemCommand } from "./host.js";
 
 export interface DebianCluster {
@@ -48,8 +49,11 @@ export function isActive({ id, isRunning }: DebianCluster): boolean {
 /** True if the cluster is not a standby and has no user-created database, tablespace or table. */
 export function isUnused({ pgdata }: DebianCluster): boolean {
   if (!existsSync(join(pgdata, "base")) || existsSync(join(pgdata, "standby.signal"))) return false;
-  const hasUserObject = (directory: string) =>
-    readdirSync(join(pgdata, directory)).some((name) => Number.parseInt(name, 10) >= firstUserOid);
+  const hasUserObject = (directory: string) => {
+    for (const { name } of entriesSync(join(pgdata, directory)))
+      if (Number.parseInt(name, 10) >= firstUserOid) return true;
+    return false;
+  };
   const databases = readdirSync(join(pgdata, "base")).map((name) => join("base", name));
   return !["base", "pg_tblspc", ...databases].some(hasUserObject);
 }

@@ -15,6 +15,7 @@ import {
 import { dirname, isAbsolute, join } from "node:path";
 import { type Ground, removeTreeSync } from "../../storage/deletion.js";
 import { fsyncDirectory } from "../../storage/durable-file.js";
+import { entriesSync } from "../../storage/walk.js";
 import { isMountPoint } from "../volumes/mounts.js";
 import { isStray, removeData, scratchPrefix } from "./strays.js";
 
@@ -98,7 +99,7 @@ export function moveInto(from: string, to: string): void {
     renameSync(from, to);
     return;
   }
-  for (const name of readdirSync(from)) {
+  for (const { name } of entriesSync(from)) {
     const kept = lstatSync(join(to, name), { throwIfNoEntry: false });
     if (kept !== undefined && isStray(name, kept)) removeTreeSync(join(from, name), "own");
     else moveInto(join(from, name), join(to, name));

@@ -11,6 +11,7 @@ import type { Lsn } from "../../control/values/lsn.js";
 import { removeTree } from "../../storage/deletion.js";
 import { differencesFile } from "../../storage/differences.js";
 import { fsyncDirectory, isMissing, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { entries, entriesSync } from "../../storage/walk.js";
 import { fixedEntry, isThere, makeDirectory, moveInto, moveOut, ownEntries, type Step } from "../directory/entries.js";
 import { type Layout, layoutSchema, surveyLayout } from "../directory/layout.js";
 import {
@@ -143,7 +144,7 @@ function install(pgdata: string, { walDirectory }: Layout, names: readonly strin
 /** Copies a directory durably. The source is kept, so repeating the copy overwrites any partial file. */
 function copyTree(from: string, to: string): void {
   makeDirectory(to);
-  for (const name of readdirSync(from)) {
+  for (const { name } of entriesSync(from)) {
     const [source, target] = [join(from, name), join(to, name)];
     if (lstatSync(source).isDirectory()) {
       copyTree(source, target);
@@ -191,7 +192,7 @@ async function removeRetired(path: string): Promise<void> {
   const stat = await lstat(path).catch((error: unknown) => (isMissing(error) ? null : Promise.reject(error)));
   if (stat === null) return;
   if (!stat.isDirectory()) return unlink(path);
-  for (const name of await readdir(path)) {
+  for await (const { name } of await entries(path)) {
     const child = join(path, name);
     if (isPostgresName(name) || !isStray(name, await lstat(child))) await removeRetired(child);
   }

@@ -3,11 +3,12 @@
  * and version, from a point in the primary's history, and all WAL since that point must be available.
  */
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
-import { lstat, readdir } from "node:fs/promises";
+import { lstat } from "node:fs/promises";
 import { join } from "node:path";
 import type pg from "pg";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
+import { walk } from "../../storage/walk.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { readSetting, useOwnArchive } from "../config/settings.js";
 import { changeSettingsFile } from "../formats/config-file.js";
@@ -92,11 +93,16 @@ async function runCommand({ command, target, bindir, lockFd, log }: Restore): Pr
 
 /** A daemon or another host may write the files on the command's behalf. Null if they cannot be listed. */
 async function sizeOf(directory: string): Promise<string | null> {
-  const names = await readdir(directory, { recursive: true }).catch(() => null);
-  if (names === null) return null;
-  let blocks = 0;
-  for (const name of names) blocks += (await lstat(join(directory, name)).catch(() => null))?.blocks ?? 0;
-  return `${names.length} ${blocks}`;
+  let [count, blocks] = [0, 0];
+  try {
+    for await (const { path } of walk(directory)) {
+      count += 1;
+      blocks += (await lstat(path).catch(() => null))?.blocks ?? 0;
+    }
+  } catch {
+    return null;
+  }
+  return `${count} ${blocks}`;
 }
 
 async function checkClone(restore: Restore): Promise<void> {

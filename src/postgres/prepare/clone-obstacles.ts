@@ -1,9 +1,10 @@
 /** Finds the entries of a local data directory that would make a base backup of it fail. */
-import { constants, type Dirent, type Stats } from "node:fs";
-import { access, lstat, opendir, readdir } from "node:fs/promises";
+import { constants } from "node:fs";
+import { access, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { errorCode } from "../../storage/errors.js";
 import { readText } from "../../storage/limited-read.js";
+import { entries } from "../../storage/walk.js";
 
 export interface CloneObstacle {
   /** Relative to the data directory. */
@@ -48,20 +49,6 @@ function tarNameProblem(path: string): string | null {
 const databaseDirectory = /^(global|(base|pg_tblspc\/\d+\/PG_\d+_\d+)\/\d+)$/;
 const relationFile = /^(t\d+_)?\d+(_fsm|_vm|_init)?(\.\d+)?$/;
 
-/** Leaves out relation files. Reading only the names is several times faster than reading each entry's type too. */
-async function* entriesOf(directory: string, absolute: string): AsyncGenerator<readonly [string, Dirent | Stats]> {
-  if (!databaseDirectory.test(directory)) {
-    for await (const entry of await opendir(absolute, { bufferSize: 512 })) yield [entry.name, entry];
-    return;
-  }
-  for (const name of (await readdir(absolute)).filter((name) => !relationFile.test(name))) {
-    const found = await lstat(join(absolute, name)).catch((error: unknown) =>
-      errorCode(error) === "ENOENT" ? null : Promise.reject(error),
-    );
-    if (found !== null) yield [name, found];
-  }
-}
-
 /**
  * Lists up to `limit` entries, sorted by path. Must run as the server's user; the server may be running.
  *
@@ -85,9 +72,11 @@ export async function findCloneObstacles(pgdata: string, limit = 20): Promise<Cl
 
   function scan(directory: string): Promise<void> {
     return attempt(directory, async (absolute) => {
-      for await (const [name, entry] of entriesOf(directory, absolute)) {
+      const holdsRelations = databaseDirectory.test(directory);
+      for await (const entry of await entries(absolute)) {
         if (found.length >= limit) return;
-        const path = join(directory, name);
+        if (holdsRelations && relationFile.test(entry.name)) continue;
+        const path = join(directory, entry.name);
         if (directory === "pg_tblspc" && entry.isSymbolicLink()) await scanTablespace(path);
         // Sockets, pipes and other links are skipped with a warning.
         if (!(entry.isFile() || entry.isDirectory()) || !isReadByBaseBackup(path)) continue;

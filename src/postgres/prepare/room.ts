@@ -1,8 +1,9 @@
 /** Checks that a clone of a server fits on the volumes that would receive it. */
-import { existsSync, lstatSync, readdirSync, statfsSync, statSync } from "node:fs";
+import { existsSync, lstatSync, statfsSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type pg from "pg";
 import { describeError } from "../../control/errors.js";
+import { entriesSync } from "../../storage/walk.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import type { Deadline } from "../deadline.js";
 import { isStray } from "../directory/strays.js";
@@ -165,7 +166,7 @@ function volumesOf(needs: readonly Need[]): Volume[] {
 export function addSizes(directory: string, bytesByDevice: Map<number, number>, deadline: Deadline | undefined): void {
   const stat = lstatSync(directory, { throwIfNoEntry: false });
   if (stat?.isDirectory() !== true) return;
-  for (const name of readdirSync(directory)) {
+  for (const { name } of entriesSync(directory)) {
     if (deadline?.passed === true) throw new Error(`timed out while reading "${directory}"`);
     const path = join(directory, name);
     const entry = lstatSync(path, { throwIfNoEntry: false });

@@ -25,7 +25,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { formatLsn } from "../../control/values/lsn.js";
-import { removeLargeTreeSync, removeTreeSync } from "../../storage/deletion.js";
+import { removeTreeSync } from "../../storage/deletion.js";
 import { fsyncDirectory } from "../../storage/durable-file.js";
 import { errorCode } from "../../storage/errors.js";
 import { readBytesSync } from "../../storage/limited-read.js";
@@ -158,7 +158,7 @@ export class Shadow {
   }
 
   remove(): void {
-    removeLargeTreeSync(this.replayWalPath, "own");
+    removeTreeSync(this.replayWalPath, "own");
     this.#removeLinks();
   }
 
@@ -166,9 +166,9 @@ export class Shadow {
     const links = join(this.#staging, "pg_tblspc");
     const tablespaces = (existsSync(links) ? readdirSync(links) : []).map((oid) => `pg_tblspc/${oid}`);
     for (const volume of ["pg_wal", ...tablespaces.filter(isTablespace)]) {
-      removeLargeTreeSync(join(this.#staging, volume, this.#partName), "own");
+      removeTreeSync(join(this.#staging, volume, this.#partName), "own");
     }
-    removeLargeTreeSync(this.path, "own");
+    removeTreeSync(this.path, "own");
   }
 
   #makeDirectory(path: string): void {

@@ -3,6 +3,7 @@ import { open, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { isMissing } from "../../storage/durable-file.js";
 import { readText } from "../../storage/limited-read.js";
+import { entries } from "../../storage/walk.js";
 
 /** The special space at the end of a sequence's only page: SEQ_MAGIC in the machine's byte order, padded to eight bytes. */
 const sequenceMagic = Buffer.from(Uint32Array.of(0x1717, 0).buffer);
@@ -25,7 +26,7 @@ export async function hasUnloggedTables(pgdata: string): Promise<boolean> {
 /** Yields the path of the main fork of each table and sequence. It reads only the names of all other files. */
 async function* unloggedTables(pgdata: string): AsyncGenerator<string> {
   for (const directory of await databaseDirectories(pgdata)) {
-    for (const name of await readdir(directory).catch(orIfMissing([]))) {
+    for await (const { name } of await entries(directory).catch(orIfMissing([]))) {
       // Only unlogged relations have an init fork.
       if (name.endsWith("_init") && (await isTableOrSequence(join(directory, name)).catch(orIfMissing(false))))
         yield join(directory, name.replace("_init", ""));

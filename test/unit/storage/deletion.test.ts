@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { removeData } from "../../../src/postgres/directory/strays.js";
-import { emptyDirectory, removeLargeTreeSync, removeTree, removeTreeSync } from "../../../src/storage/deletion.js";
+import { emptyDirectory, removeTree, removeTreeSync } from "../../../src/storage/deletion.js";
 
 /** Creates `data` with the given files and modes, and a link from it to a directory that must survive. */
 function tree(t: TestContext, files: Record<string, number>) {
@@ -21,12 +21,32 @@ function tree(t: TestContext, files: Record<string, number>) {
 
 const other = ["other", "other/precious"];
 
-for (const remove of [removeTree, removeTreeSync, removeLargeTreeSync, emptyDirectory, removeData]) {
+for (const remove of [removeTree, removeTreeSync, emptyDirectory, removeData]) {
   test(`${remove.name} follows no link, and accepts a missing path`, async (t) => {
     const { data, left } = tree(t, { "base/1/1259": 0o600 });
     await remove(join(data, "missing"), "own");
     await remove(data, "own");
     assert.deepEqual(left(), remove === emptyDirectory ? ["data", ...other] : other);
+  });
+}
+
+for (const remove of [removeTree, removeTreeSync, removeData]) {
+  test(`${remove.name} removes more files than it reads at a time, and of a link only the link`, async (t) => {
+    const { data, left } = tree(t, Object.fromEntries(Array.from({ length: 1000 }, (_, n) => [`1/${n}`, 0o600])));
+    await remove(join(data, "16384"), "own");
+    await remove(join(data, "1"), "own");
+    assert.deepEqual(left(), ["data", ...other]);
+  });
+}
+
+for (const remove of [removeTree, removeTreeSync]) {
+  test(`${remove.name} removes files and directories whose names are not UTF-8`, async (t) => {
+    const { data, left } = tree(t, { "1/1259": 0o600 });
+    const odd = (path: string) => Buffer.concat([Buffer.from(data), Buffer.from(path, "latin1")]);
+    mkdirSync(odd("/\xff"));
+    for (const path of ["/\xff/1259", "/1/\xfe"]) writeFileSync(odd(path), "");
+    await remove(data, "own");
+    assert.deepEqual(left(), other);
   });
 }
 

@@ -18,6 +18,7 @@ import { type Bytes, syncDataDirectory } from "../../../postgres/server/tools.js
 import type { RejoinIntent } from "../../../postgres/start-orders.js";
 import { removeTree, removeTreeSync } from "../../../storage/deletion.js";
 import { removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
+import { entriesSync } from "../../../storage/walk.js";
 import type { Repository } from "../../backups/adapters/config-file.js";
 import { BackupError } from "../../backups/state/errors.js";
 import { type RestorePlan, unreachable } from "../../backups/state/plan.js";
@@ -216,7 +217,7 @@ function stageOwnData({ pgdata, stateDir }: NodeDirectories, reclone: RejoinInte
 /** Moves only PostgreSQL's files, because pgBackRest deletes whatever the backup lacks. */
 function moveData(from: string, to: string): void {
   mkdirSync(to, { recursive: true, mode: 0o700 });
-  for (const entry of existsSync(from) ? readdirSync(from, { withFileTypes: true }) : []) {
+  for (const entry of existsSync(from) ? entriesSync(from) : []) {
     if (!isPostgresName(entry.name)) continue;
     if (entry.isDirectory()) moveData(join(from, entry.name), join(to, entry.name));
     else if (entry.isFile()) renameSync(join(from, entry.name), join(to, entry.name));
