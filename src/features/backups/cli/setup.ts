@@ -11,6 +11,7 @@ import { printable } from "../../../cli/output/formats.js";
 import { isAgreed, type Terminal } from "../../../cli/output/terminal.js";
 import { isAgentAlive } from "../../../control/diagnosis/outlook.js";
 import type { NodeView } from "../../../control/view/node-view.js";
+import { allInOrder } from "../adapters/all-in-order.js";
 import type { ArchiveSettings, Survey } from "../agent/access.js";
 import { defaultArchiveTimeout } from "../state/kept-settings.js";
 import { defaultDays, defaultPolicy } from "../state/policy.js";
@@ -51,9 +52,8 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
   const { nodes, absent } = dataNodes(view, isInUse);
   const settingsInUse = isInUse ? await agent.call("getRepository") : null;
   requireEncryptionChoice(settings, settingsInUse, !flags.encryption);
-  const found = new Map<string, ArchiveSettings>();
-  for (const node of nodes)
-    found.set(node, await untilAnswered((ticket) => agent.call("inspectArchiving", { node, ticket })));
+  const inspect = (node: string) => untilAnswered((ticket) => agent.call("inspectArchiving", { node, ticket }));
+  const found: Found = new Map(await allInOrder(nodes.map(async (node) => [node, await inspect(node)] as const)));
   const replaced = requireReplaceable(found, flags);
   const major = (await untilAnswered(() => agent.call("nodeView", { node: nodes[0] }))).self.serverVersionNum ?? 0;
   const { document } = await agent.call("configGet");
@@ -69,8 +69,10 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
     const hint = `Remove them with "pg_replica config unset --node ${overriding[0]}".`;
     throw new CliError("has-archive", `node "${overriding[0]}" has archive parameters of its own`, hint);
   }
-  const preview = await untilAnswered(() => agent.call("configChange", { patch, dry_run: true }));
-  const survey = await surveyOn(agent, settings, nodes, terminal);
+  const [preview, survey] = await allInOrder([
+    untilAnswered(() => agent.call("configChange", { patch, dry_run: true })),
+    surveyOn(agent, settings, nodes, terminal),
+  ]);
   const before = view.backups?.lastBackup?.label;
   const hasBackup = isInUse && view.backups?.recoverable !== null && canRestore(survey, before);
   const changed =
@@ -128,12 +130,16 @@ async function surveyOn(
   nodes: readonly string[],
   terminal: Terminal,
 ): Promise<Survey> {
-  const surveys: Survey[] = [];
-  for (const node of nodes) {
+  const surveyNode = async (node: string) => {
     const survey = await untilAnswered((ticket) => agent.call("surveyRepository", { node, settings, ticket }));
     for (const caution of survey.cautions) terminal.note(printable(`warning: on ${node}, ${caution}`));
-    surveys.push(survey);
-  }
+    return survey;
+  };
+  // Each node makes several connections, and an SFTP server limits those.
+  const width = settings.options["repo1-type"] === "sftp" ? 1 : nodes.length;
+  const surveys: Survey[] = [];
+  for (const left = [...nodes]; left.length > 0; )
+    surveys.push(...(await allInOrder(left.splice(0, width).map(surveyNode))));
   return surveys[0] as Survey;
 }
 

@@ -6,6 +6,7 @@ import { describeError } from "../../../control/errors.js";
 import { withConnection } from "../../../postgres/client/connection.js";
 import { readOriginals } from "../../../postgres/directory/originals.js";
 import { newestTimeline } from "../../../postgres/formats/wal-chain.js";
+import { allInOrder } from "../adapters/all-in-order.js";
 import { BackupError } from "../state/errors.js";
 import { clusterTag, writerOf } from "../state/ownership.js";
 import type { RepositorySettings } from "../state/repository.js";
@@ -42,7 +43,7 @@ export async function surveyRepository(node: BackupNode, settings: RepositorySet
   });
   return withRepository(settings, node.server.pgdata, async (repository) => {
     // This parses the options as the command itself would.
-    for (const command of commandsInUse) await pgbackrest(repository, ["help", command], { signal });
+    await allInOrder(commandsInUse.map((command) => pgbackrest(repository, ["help", command], { signal })));
     await requireAnswer(repository, undefined, { signal });
     await pgbackrest(repository, ["info"], { signal, isStrict: true });
     const contents = await readContents(repository, { signal });
