@@ -7,6 +7,9 @@
  * that number (src/postgres/wal/chosen-timeline.ts), and nothing else is needed: the current timeline is archived without
  * a lease or an agent.
  *
+ * An asynchronous command archives the whole queue, whichever file it is called for. History files come first, in
+ * ascending order, so each of them also waits for the highest one in the queue.
+ *
  * The archiver has no hook. From PostgreSQL 15 on, it loads this library as its archive module, which calls the configured
  * one. On older versions, archive_command gets a prefix. In both cases the settings keep their configured values, which
  * are only stored in other variables.
@@ -37,8 +40,10 @@
 #include "config/config_files.h"
 #include "wal/archive_guard.h"
 
+#define STATUS_DIR XLOGDIR "/archive_status"
+
 /* Eight hexadecimal digits and a newline. No clone or rewind preserves this directory's contents. */
-#define CHOSEN_FILE XLOGDIR "/archive_status/chosen_timeline"
+#define CHOSEN_FILE STATUS_DIR "/chosen_timeline"
 
 /* New data, or data that has not been guarded before, is on a timeline that may be archived. */
 static void
@@ -50,7 +55,7 @@ create_chosen_file(void)
 	int			fd;
 
 	/* A restored backup may lack the directory, which PostgreSQL creates only later. */
-	(void) MakePGDirectory(XLOGDIR "/archive_status");
+	(void) MakePGDirectory(STATUS_DIR);
 	fd = open(CHOSEN_FILE ".tmp", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, pg_file_create_mode);
 	if (fd < 0 || write(fd, text, strlen(text)) < 0 || durable_rename(CHOSEN_FILE ".tmp", CHOSEN_FILE, LOG) != 0)
 		ereport(WARNING,
@@ -100,6 +105,19 @@ is_chosen(const char *file)
 	return result;
 }
 
+static bool
+is_queue_chosen(void)
+{
+	DIR		   *directory = AllocateDir(STATUS_DIR);
+	struct dirent *entry;
+	bool		result = true;
+
+	while (result && (entry = ReadDir(directory, STATUS_DIR)) != NULL)
+		result = strstr(entry->d_name, ".history.ready") == NULL || is_chosen(entry->d_name);
+	FreeDir(directory);
+	return result;
+}
+
 /* The postmaster's request to stop sets a variable that is private to pgarch.c. */
 static bool
 is_server_stopping(void)
@@ -117,7 +135,7 @@ is_server_stopping(void)
 static void
 wait_until_chosen(const char *file)
 {
-	for (int64 waited_ms = 0; !is_chosen(file); waited_ms += POLL_MS)
+	for (int64 waited_ms = 0; !is_chosen(file) || (IsTLHistoryFileName(file) && !is_queue_chosen()); waited_ms += POLL_MS)
 	{
 		if (is_server_stopping())
 			proc_exit(0);
@@ -217,6 +235,7 @@ intercept_archiver(void)
 /* The script is in the environment, because these versions silently cut the expanded command at MAXPGPATH. */
 #define COMMAND_PREFIX "(f=%f; eval \"$PG_REPLICA_ARCHIVE_GUARD\") || exit; "
 #define GUARD_SCRIPT \
+	"case $f in *.history) for h in " STATUS_DIR "/*.history.ready; do [ ! -e $h ] || f=${h##*/}; done; esac; " \
 	"while read chosen <" CHOSEN_FILE " && [ $((0x${f%%\"${f#????????}\"})) -gt $((0x$chosen)) ]; do " \
 	"kill -0 %d && ! grep -q ^" PM_STATUS_STOPPING " postmaster.pid || exit 1; sleep 0.1; done 2>/dev/null; true"
 

@@ -61,7 +61,18 @@ scenario("a manually promoted standby archives nothing, before or after its rest
   const { primary, other } = await roles(cluster);
   const { timeline } = await standing(cluster);
   await waitForFiles(sharedArchive(cluster), [historyFile(timeline), await fillSegment(cluster, primary)]);
+  // An asynchronous command archives the whole queue when it is called for the history of the chosen timeline.
+  const wholeQueue =
+    "for r in pg_wal/archive_status/*.ready; do cp pg_wal/$(basename $r .ready) ../archive; done; true";
+  await ask(cluster, other, `ALTER SYSTEM SET archive_command = '${wholeQueue}'`);
+  await ask(cluster, other, "SELECT pg_reload_conf()");
+  await waitUntilTrue(cluster, other, "current_setting('archive_command') LIKE 'for %'");
+  const status = join(cluster.node(other).pgdata, "pg_wal/archive_status", historyFile(timeline));
+  rmSync(`${status}.done`, { force: true });
+  writeFileSync(`${status}.ready`, "");
   await promoteByHand(cluster, other, "pg_ctl");
+  await ask(cluster, other, "ALTER SYSTEM RESET archive_command");
+  await ask(cluster, other, "SELECT pg_reload_conf()");
   assert.deepEqual(filesOfTimeline(sharedArchive(cluster), timeline + 1), []);
   assert.deepEqual(
     filesOfTimeline(sharedArchive(cluster), timeline).filter((name) => name.endsWith(".partial")),
