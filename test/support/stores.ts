@@ -2,7 +2,7 @@
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { createHmac, randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { dirname, join } from "node:path";
 import { freePort } from "../../src/cli/demo/free-ports.js";
@@ -33,7 +33,13 @@ export class Service {
     await waitFor(`${program} to listen`, isListening, 120_000);
   }
 
+  /** Makes the service hang, or lets it go on. */
+  signal(signal: "SIGSTOP" | "SIGCONT"): void {
+    this.#process?.kill(signal);
+  }
+
   async stop(): Promise<void> {
+    this.signal("SIGCONT");
     if (this.#process?.kill()) await once(this.#process, "exit");
   }
 }
@@ -67,6 +73,48 @@ export function createCertificate(directory: string): { certificate: string; tls
   const newKey = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", tlsKey];
   execFileSync("openssl", ["req", "-x509", ...newKey, ...subject, "-out", certificate], { ...account, stdio: "pipe" });
   return { certificate, tlsKey };
+}
+
+export interface S3Store extends Store {
+  readonly port: number;
+  /** The directory that has the files of the bucket "bucket". */
+  readonly bucket: string;
+  /** Gives the clients another secret. The service accepts the last of `secrets`. */
+  useSecret(secret: string): void;
+}
+
+export async function startS3(directory: string): Promise<S3Store> {
+  const [rclone, port] = [installed("scripts/rclone.sh"), await freePort()];
+  const [key, secret] = ["test-access-key", "test-secret-key"];
+  const [root, keys] = [join(directory, "s3"), join(directory, "s3-keys")];
+  const { certificate, tlsKey } = createCertificate(directory);
+  mkdirSync(join(root, "bucket"), { recursive: true });
+  for (const path of [root, join(root, "bucket")]) own(path);
+  const access = [
+    "--addr",
+    `${host}:${port}`,
+    "--auth-key",
+    `${key},${secret}`,
+    "--cert",
+    certificate,
+    "--key",
+    tlsKey,
+  ];
+  const flags = ["--config", "", "--cache-dir", join(directory, "s3-cache"), "--log-file", "/dev/null"];
+  const store: S3Store = {
+    port,
+    bucket: join(root, "bucket"),
+    service: new Service(port, [rclone, "serve", "s3", ...flags, ...access, root]),
+    repository: [
+      ...["--repo", "s3://bucket/orders", "--endpoint", `https://localhost:${port}`],
+      ...[...asOptions(`repo1-storage-ca-file=${certificate}`), "--options-file", keys],
+    ],
+    secrets: [key, secret],
+    useSecret: (given) => void writeLines(keys, `repo1-s3-key=${key}`, `repo1-s3-key-secret=${given}`),
+  };
+  store.useSecret(secret);
+  await store.service.start();
+  return store;
 }
 
 export interface SftpStore extends Store {

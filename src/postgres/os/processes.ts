@@ -82,11 +82,16 @@ const isPostgres = (program: string) => /^postgres(?:\W|$)/.test(program);
 
 /** PostgreSQL processes that work in this data directory: the postmaster and every backend, also orphaned ones. */
 export function serversIn(pgdata: string, among: readonly number[] = runningPids()): number[] {
-  const directory = statOrNull(pgdata);
-  if (directory === null) return [];
-  return among.filter(
-    (pid) => pid !== process.pid && isPostgres(programOf(pid)) && isSameFile(statOrNull(`/proc/${pid}/cwd`), directory),
+  return workingIn(
+    pgdata,
+    among.filter((pid) => pid !== process.pid && isPostgres(programOf(pid))),
   );
+}
+
+/** The processes among `pids` that have this working directory. */
+export function workingIn(path: string, pids: readonly number[]): number[] {
+  const directory = statOrNull(path);
+  return directory === null ? [] : pids.filter((pid) => isSameFile(statOrNull(`/proc/${pid}/cwd`), directory));
 }
 
 /** False for a process of another user, or one in a container where `path` names another file. */

@@ -28,6 +28,7 @@ import { isSegmentName, timelineOf } from "../formats/wal-chain.js";
 import { serversIn } from "../os/processes.js";
 import { isServerRunning } from "../server/postmaster.js";
 import type { RejoinIntent } from "../start-orders.js";
+import { resetBackgroundArchiving } from "../wal/background-transfers.js";
 import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
 import { makeRoomToStart } from "../wal/room-to-start.js";
 import { completeForkSegments } from "../wal/switch-segment.js";
@@ -54,6 +55,7 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
   checkOwner(pgdata);
   checkStateDirectory(stateDir);
   await endOrphans(pgdata, (text) => options.log("warning", text));
+  if (!isServerRunning(pgdata)) await resetBackgroundArchiving(pgdata);
   noteOwnCheckpoint(pgdata, stateDir);
   if (!isRejoinPending(stateDir)) await makeRoomToStart({ pgdata, stateDir, log: options.log });
   await pruneDivergedWal({ pgdata, stateDir, log: options.log });

@@ -1,64 +1,37 @@
 // @postgres 16
 // A repository on an S3 service, which rclone provides on the loopback address.
 import assert from "node:assert/strict";
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
-import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import { connect } from "node:net";
+import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after } from "node:test";
-import { freePort } from "../../../src/cli/demo/free-ports.js";
-import { temporaryDirectory } from "../../harness/installation.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { runningPids, startTimeOf, titleOf } from "../../../src/postgres/os/processes.js";
+import { filesToArchive } from "../../../src/postgres/wal/archive-status.js";
+import { backgroundTransfers, transferDirectory } from "../../../src/postgres/wal/background-transfers.js";
+import { bindir, major, runTool, temporaryDirectory } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
+import { fillSegment } from "../../support/archives.js";
 import { archiverOf, backupsOf, readyToArchive, succeed } from "../../support/backups.js";
 import { command, pgReplica, psql } from "../../support/commands.js";
-import { createCertificate } from "../../support/stores.js";
+import { type S3Store, startS3 } from "../../support/stores.js";
 
 const directory = temporaryDirectory();
-const [key, secret] = ["test-access-key", "test-secret-key"];
-const keysFile = join(directory, "keys");
-let service: ChildProcess | undefined;
-let repository: string[] = [];
+const secret = "test-secret-key";
+let store: S3Store;
+let repository: readonly string[] = [];
 
-async function startService(): Promise<void> {
-  const port = await freePort();
-  const { certificate, tlsKey } = createCertificate(directory);
-  mkdirSync(join(directory, "store/bucket"), { recursive: true });
-  const rclone = execFileSync("scripts/rclone.sh", ["--where"], { encoding: "utf8" }).trim();
-  const access = [
-    "--addr",
-    `localhost:${port}`,
-    "--auth-key",
-    `${key},${secret}`,
-    "--cert",
-    certificate,
-    "--key",
-    tlsKey,
-  ];
-  service = spawn(rclone, ["serve", "s3", "--config", "", ...access, join(directory, "store")], { stdio: "ignore" });
-  await once(service, "spawn");
-  await waitFor("the S3 service to listen", async () => {
-    const socket = connect(port, "localhost");
-    await once(socket, "connect").finally(() => socket.destroy());
-    return true;
-  });
-  repository = [
-    ...["--repo", "s3://bucket/orders", "--endpoint", `https://localhost:${port}`],
-    ...["--option", `repo1-storage-ca-file=${certificate}`, "--options-file", keysFile],
-  ];
-}
-
-const { scenario } = useCluster({ names: ["a"], settings: readyToArchive }, startService);
-after(() => {
-  service?.kill();
+const { scenario } = useCluster({ names: ["a"], settings: readyToArchive }, async () => {
+  store = await startS3(directory);
+  repository = store.repository;
+});
+after(async () => {
+  await store?.service.stop();
   rmSync(directory, { recursive: true, force: true });
 });
 
-const useKeys = (given: string) => writeFileSync(keysFile, `repo1-s3-key=${key}\nrepo1-s3-key-secret=${given}\n`);
-
 scenario("a wrong key is refused without being shown", async (cluster) => {
-  useKeys("wrong-secret-key");
+  store.useSecret("wrong-secret-key");
   const { code, err } = await pgReplica(cluster, "a", "backup", "setup", ...repository, "--no-encryption", "--yes");
   assert.notEqual(code, 0);
   assert.match(err, /403.*SignatureDoesNotMatch/);
@@ -66,7 +39,7 @@ scenario("a wrong key is refused without being shown", async (cluster) => {
 });
 
 scenario("an untrusted certificate and a missing bucket are named", async (cluster) => {
-  useKeys(secret);
+  store.useSecret(secret);
   const refusal = async (...args: string[]) =>
     (await pgReplica(cluster, "a", "backup", "setup", ...args, "--no-encryption", "--yes")).err;
   const untrusting = repository.filter((word) => !/^--option$|ca-file/.test(word));
@@ -77,16 +50,16 @@ scenario("an untrusted certificate and a missing bucket are named", async (clust
 scenario(
   "the schedule backs up to S3 and verifies, and the backups can be listed without the cluster",
   async (cluster) => {
-    useKeys(secret);
+    store.useSecret(secret);
     const isChangedBy = async (...options: string[]) =>
       JSON.parse(await succeed(cluster, "a", "backup", "setup", ...repository, "--format", "json", ...options)).changed;
     const { err: refusal } = await pgReplica(cluster, "a", "backup", "setup", ...repository, "--yes");
     assert.match(refusal, /would not be encrypted.*--passphrase-file.*--no-encryption/s);
-    assert.deepEqual(readdirSync(join(directory, "store/bucket")), []);
+    assert.deepEqual(readdirSync(store.bucket), []);
     assert.equal(await isChangedBy("--no-encryption", "--yes"), true);
     assert.equal(await isChangedBy("--option", "compress-level=1", "--dry-run"), true);
     assert.equal(await isChangedBy("--yes"), false);
-    assert.deepEqual(readdirSync(join(directory, "store/bucket/orders")), ["archive", "backup"]);
+    assert.deepEqual(readdirSync(join(store.bucket, "orders")), ["archive", "backup"]);
     await succeed(
       cluster,
       "a",
@@ -129,4 +102,89 @@ scenario("backup cancel ends a backup that waits for the archiver", async (clust
   } finally {
     process.kill(archiver, "SIGCONT");
   }
+});
+
+/** The segment's path in the store, or undefined. */
+function stored(segment: string): string | undefined {
+  const folder = join(store.bucket, `orders/archive/main/${major}-1`, segment.slice(0, 16));
+  const name = (existsSync(folder) ? readdirSync(folder) : []).find((name) => name.startsWith(`${segment}-`));
+  return name && join(folder, name);
+}
+
+async function fillSegments(cluster: DemoCluster, count: number): Promise<string[]> {
+  const names: string[] = [];
+  while (names.length < count) names.push(await fillSegment(cluster, "a"));
+  return names;
+}
+
+/** Leaves the store hanging. Returns the queued segments, and the background processes that wait for the store. */
+async function hangArchiving(cluster: DemoCluster) {
+  const { pgdata } = cluster.node("a");
+  const background = () => backgroundTransfers(transferDirectory(pgdata));
+  await waitFor("the archiver", () => filesToArchive(pgdata).length + background().length === 0, 60_000);
+  store.service.signal("SIGSTOP");
+  const segments = await fillSegments(cluster, 6);
+  await waitFor("the background process", () => background().length > 0, 30_000);
+  const pids = background();
+  return {
+    segments,
+    waitForEnd: () => waitFor("its end", () => pids.every((pid) => startTimeOf(pid) === null), 30_000),
+  };
+}
+
+async function requireArchived(cluster: DemoCluster, segments: readonly string[]): Promise<void> {
+  await waitFor("the archiver", () => filesToArchive(cluster.node("a").pgdata).length === 0, 45_000);
+  assert.deepEqual(
+    segments.filter((name) => stored(name) === undefined),
+    [],
+  );
+}
+
+scenario("a restart ends the background archiving, and believes nothing that it has left", async (cluster) => {
+  const node = cluster.node("a");
+  const { segments, waitForEnd } = await hangArchiving(cluster);
+  try {
+    await node.stopService("immediate");
+    assert.notDeepEqual(backgroundTransfers(transferDirectory(node.pgdata)), []);
+    writeFileSync(join(transferDirectory(node.pgdata), `archive/main/out/${segments.at(-1)}.ok`), "");
+    node.startHost();
+    await waitForEnd();
+  } finally {
+    store.service.signal("SIGCONT");
+  }
+  await cluster.waitForHealthy(60_000);
+  await requireArchived(cluster, segments);
+});
+
+scenario("archiving that hangs begins again when the settings change", async (cluster) => {
+  const { segments, waitForEnd } = await hangArchiving(cluster);
+  const { pgdata } = cluster.node("a");
+  // The agent writes the file again, as it does for new settings.
+  await runTool("/bin/sh", ["-c", 'echo "# edited" >>"$0"', join(pgdata, "pg_replica/pgbackrest.conf")]);
+  await waitForEnd().finally(() => store.service.signal("SIGCONT"));
+  await requireArchived(cluster, segments);
+});
+
+scenario("a restore ends before a segment that later ones have overtaken, and says so", async (cluster) => {
+  await succeed(cluster, "a", "backup", "now");
+  const segments = await fillSegments(cluster, 12);
+  await requireArchived(cluster, segments);
+  const missing = segments.at(-3) ?? "";
+  rmSync(stored(missing) ?? "");
+  // rclone keeps its listings.
+  await store.service.stop();
+  await store.service.start();
+  assert.match(await succeed(cluster, "a", "backup", "list"), /Timeline \d can be restored from/);
+  const copy = join(directory, "copy");
+  const { code, err } = await pgReplica(cluster, "a", "restore", "--into", copy, "--to", "latest", "--bindir", bindir);
+  await runTool(join(bindir, "pg_ctl"), ["-D", join(copy, "data"), "-m", "immediate", "stop"]).catch(() => undefined);
+  assert.equal(code, 0, err);
+  assert.match(err, new RegExp(`WAL segment ${missing} is not in the archive, although later ones are`));
+  assert.deepEqual(
+    runningPids()
+      .map(titleOf)
+      .filter((title) => title.includes(`--pg1-path=${copy}`)),
+    [],
+  );
+  assert.equal(existsSync(join(copy, "data/pg_replica.recovery")), false);
 });

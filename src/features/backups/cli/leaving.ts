@@ -7,7 +7,7 @@ import { readStartSettings } from "../../../postgres/config/start-settings.js";
 import { changeSettingsFile } from "../../../postgres/formats/config-file.js";
 import { replaceFileDurably } from "../../../storage/durable-file.js";
 import { readTextSync } from "../../../storage/limited-read.js";
-import { nodeRepository, readConfig } from "../adapters/config-file.js";
+import { nodeRepository, readConfig, withoutArchivingDefaults } from "../adapters/config-file.js";
 import { configOption } from "../state/shell-commands.js";
 
 export const leaving: LeavingFeature = {
@@ -33,8 +33,9 @@ export const leaving: LeavingFeature = {
     const repository = nodeRepository(node.pgdata);
     if (repository === null) return;
     const file = fileIn(directory, readConfig(repository).stanza);
-    // These name the state directory. pgBackRest's defaults apply instead.
-    replaceFileDurably(file, readTextSync(repository.configFile).replace(/^(#|lock-path=|spool-path=).*\n/gm, ""));
+    // The paths name the state directory. pgBackRest's defaults apply instead, but its default spool may not exist.
+    const text = withoutArchivingDefaults(readTextSync(repository.configFile));
+    replaceFileDurably(file, text.replace(/^(#|lock-path=|spool-path=).*\n/gm, ""));
     const option = shellCommand([`--config=${file}`]).replaceAll("%", "%%");
     const commands = [...(await readStartSettings(node)).values]
       .filter(([, command]) => command.includes(configOption))

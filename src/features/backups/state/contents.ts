@@ -6,6 +6,7 @@ import * as s from "../../../control/values/schema.js";
 import type { Millis } from "../../../raft/types.js";
 import { backupKinds } from "./record.js";
 import type { ArchivedSegments } from "./segments.js";
+import { overtakingLimit } from "./transfers.js";
 
 export const backupSetSchema = s.object({
   label: s.name,
@@ -51,6 +52,8 @@ export interface StoredDatabase {
   /** What the cluster has found. The archive's copy of that WAL may still be sound, so a restore is not refused. */
   readonly damagedWal?: readonly WalDamage[];
   readonly segments: ArchivedSegments;
+  /** True if several segments are archived at once, so that one can arrive before an earlier one. */
+  readonly isUnordered?: boolean;
 }
 
 /** A timeline with its ancestors. */
@@ -139,6 +142,8 @@ export interface Reach {
   /** When the one before it was archived, or null if there is none. */
   readonly archivedAtMs: Millis | null;
   /** True if the archive has later WAL of this history. */
+  readonly hasLaterWal: boolean;
+  /** True unless that WAL may only have overtaken the missing segment. */
   readonly isGap: boolean;
 }
 
@@ -152,7 +157,20 @@ export function reachOf(history: History, backup: BackupSet): Reach {
     if (atMs === undefined) break;
     archivedAtMs = atMs;
   }
-  return { segment, archivedAtMs, isGap: segments.has(history.timeline, segment + 1) };
+  const hasLaterWal = segments.has(history.timeline, segment + 1);
+  return { segment, archivedAtMs, hasLaterWal, isGap: hasLaterWal && !isOvertaken(history, segment) };
+}
+
+/**
+ * For example, segments 7 to 10 are sent together, and a listing shows 7, 9 and 10. The archive then ends after 7, as it would
+ * if they were sent in turn. That also holds if the primary is lost at that moment, and 8 never arrives.
+ */
+function isOvertaken(history: History, missing: number): boolean {
+  const { isUnordered, segments } = history.database;
+  if (!isUnordered || timelineOfSegment(history, missing) !== history.timeline) return false;
+  if (segments.has(history.timeline, missing + 1 + overtakingLimit.segments)) return false;
+  const times = segments.timesFrom(history.timeline, missing + 1);
+  return Math.max(...times) - Math.min(...times) <= overtakingLimit.ms;
 }
 
 /** True if the archive has the segments from the start of `backup` through `last`. */

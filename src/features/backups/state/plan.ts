@@ -3,7 +3,8 @@
  * which after an earlier restore silently gives the data of another branch.
  */
 
-import { compareLsn, type Lsn } from "../../../control/values/lsn.js";
+import * as v from "valibot";
+import { compareLsn } from "../../../control/values/lsn.js";
 import * as s from "../../../control/values/schema.js";
 import type { Millis } from "../../../raft/types.js";
 import {
@@ -33,6 +34,8 @@ export const restorePlanSchema = s.object({
   stop: stopSchema,
   /** The end of the WAL that recovery could reach when the plan was made. */
   archivedToLsn: s.name,
+  /** Set if the archive had segments beyond that position, although it lacked the next one. */
+  hasLaterWal: s.optional(v.literal(true)),
   major: s.integer(1),
   systemIdentifier: s.name,
   superuser: s.name,
@@ -71,14 +74,14 @@ export function choosePlan(
     if (oldest === undefined) throw unreachable(stop, `timeline ${history.timeline} has no backup`);
     throw unreachable(stop, `the oldest backup ended at ${formatTime(oldest.stoppedAtMs)} (${oldest.stopLsn})`);
   }
-  const archivedToLsn = requireWal(history, backup, stop);
-  return planFrom(history, backup, { stop, archivedToLsn, newestTimeline: contents.newestTimeline });
+  const end = requireWal(history, backup, stop);
+  return planFrom(history, backup, { stop, ...end, newestTimeline: contents.newestTimeline });
 }
 
 export function planFrom(
   { database, timeline }: History,
   backup: BackupSet,
-  rest: Pick<RestorePlan, "stop" | "archivedToLsn" | "newestTimeline">,
+  rest: Pick<RestorePlan, "stop" | "archivedToLsn" | "hasLaterWal" | "newestTimeline">,
 ): RestorePlan {
   const { major, systemIdentifier, superuser } = database;
   return { backup, timeline, major, systemIdentifier, superuser, ...rest };
@@ -112,8 +115,12 @@ function precedes(backup: BackupSet, stop: Stop): boolean {
 }
 
 /** Returns the end of the usable WAL. Only recovery can tell whether a commit follows a time in the last segments. */
-function requireWal(history: History, backup: BackupSet, stop: Stop): Lsn {
-  const { segment, archivedAtMs, isGap } = reachOf(history, backup);
+function requireWal(
+  history: History,
+  backup: BackupSet,
+  stop: Stop,
+): Pick<RestorePlan, "archivedToLsn" | "hasLaterWal"> {
+  const { segment, archivedAtMs, hasLaterWal, isGap } = reachOf(history, backup);
   const end = segmentStart(history, segment);
   const limit = `the archive ${isGap ? "has a gap" : "ends"} at ${end}`;
   if (archivedAtMs === null || compareLsn(end, backup.stopLsn) < 0) {
@@ -130,7 +137,7 @@ function requireWal(history: History, backup: BackupSet, stop: Stop): Lsn {
         ? compareLsn(stop.lsn, end) >= 0
         : isGap;
   if (isBeyond) throw unreachable(stop, `${limit}, which was archived at ${formatTime(archivedAtMs)}`);
-  return end;
+  return { archivedToLsn: end, ...(hasLaterWal && { hasLaterWal }) };
 }
 
 export function unreachable(target: RestoreTarget, cause: string, hint = listHint): BackupError {

@@ -98,6 +98,13 @@ export class ArchivedSegments {
       );
   }
 
+  /** When each segment of the timeline, from `first` on, was archived. @throws ListingNeeded */
+  timesFrom(timeline: number, first: number): Millis[] {
+    return this.#directoriesOf(timeline, first).flatMap((directory) =>
+      [...this.#present(directory)].flatMap(([place, atMs]) => (this.#firstOf(directory) + place >= first ? atMs : [])),
+    );
+  }
+
   /** Those that can hold a segment from `first` on, in order. */
   #directoriesOf(timeline: number, first = 0): string[] {
     if (this.#ignored.includes(timeline)) return [];

@@ -9,10 +9,12 @@ import { findMissingSegment, segmentName } from "../../../postgres/formats/wal-c
 import { readWalOf } from "../../../postgres/prepare/source.js";
 import { runTool } from "../../../postgres/server/tools.js";
 import { writeHistories } from "../../../postgres/wal/timeline-history.js";
-import { nodeRepository, type Repository } from "../adapters/config-file.js";
+import { allInOrder } from "../adapters/all-in-order.js";
+import { nodeRepository, optionsOf, type Repository } from "../adapters/config-file.js";
 import { backupsOn, type History, reachOf, segmentAt, timelineOfSegment } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";
 import { planFrom, type RestorePlan } from "../state/plan.js";
+import { parallelFetches } from "../state/transfers.js";
 import { objectsIn } from "./backup-set.js";
 import { readContents } from "./contents.js";
 import { forksOf, timelineSql } from "./node.js";
@@ -119,10 +121,9 @@ async function fetchArchivedWal(repository: Repository, plan: RestorePlan, optio
         cloneHint,
       );
     log(`fetching ${names.length} WAL segments from the archive`);
-    for (const name of names) {
-      await pgbackrest(repository, [`--pg1-path=${directory}`, "archive-get", name, join(walDirectory, name)], {
-        lockFd,
-      });
-    }
+    const fetch = (name: string) =>
+      pgbackrest(repository, [`--pg1-path=${directory}`, "archive-get", name, join(walDirectory, name)], { lockFd });
+    for (const width = parallelFetches(optionsOf(repository)); names.length > 0; )
+      await allInOrder(names.splice(0, width).map(fetch));
   }
 }

@@ -2,7 +2,7 @@
 
 import { parseLsn } from "../../../control/values/lsn.js";
 import { segmentName, timelineName, timelineOf } from "../../../postgres/formats/wal-chain.js";
-import type { Repository } from "../adapters/config-file.js";
+import { optionsOf, type Repository } from "../adapters/config-file.js";
 import {
   type Branch,
   groupPeriods,
@@ -14,6 +14,7 @@ import {
 import { listContents } from "../state/listing.js";
 import { clusterTag, isForeign, rivalOf, writerOf } from "../state/ownership.js";
 import { ArchivedSegments, timelinesOf } from "../state/segments.js";
+import { archivesOutOfOrder } from "../state/transfers.js";
 import { type ArchivedFile, readArchived } from "./archive-files.js";
 import { ArchiveListings } from "./archive-listing.js";
 import { type CatalogEntry, readNewestEntry, recordedDamage, recordedPeriods } from "./catalog.js";
@@ -96,6 +97,7 @@ export async function readContents(
       ...info,
       backups: backups.map(({ firstSegment: _, ...backup }) => backup),
       segments: new ArchivedSegments(directories, segmentBytes, foreign),
+      isUnordered: archivesOutOfOrder(optionsOf(repository)),
       segmentBytes,
       damagedWal: recordedDamage(own),
       superuser: entry?.superuser ?? "postgres",

@@ -1,10 +1,11 @@
 /** The restore_command of a private recovery. */
 
-import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, rmSync, statfsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { timelineName } from "../../../postgres/formats/wal-chain.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
-import type { Repository } from "../adapters/config-file.js";
+import { optionsOf, type Repository } from "../adapters/config-file.js";
+import { prefetchOptions } from "../state/transfers.js";
 import { commonArguments, programDirectory } from "./pgbackrest.js";
 
 /** In the copy, so that a fetched segment is on the same file system as pg_wal. */
@@ -55,6 +56,9 @@ fi`;
  * Writes the script, and returns the command. PostgreSQL takes any exit status up to 125 for the end of the archive, so a
  * repository that fails would otherwise end recovery early, with no error. It asks for a missing segment again on each
  * earlier timeline, where the same position holds WAL that a failover or restore has discarded.
+ *
+ * Segments are fetched ahead. One that recovery reads again is fetched alone, because pgBackRest would first finish its
+ * present batch, and then begin another.
  * @param timeline the one that recovery follows
  */
 export function installFetchScript(
@@ -63,17 +67,24 @@ export function installFetchScript(
   bindir: string,
   timeline: number,
 ): string {
-  const options = [...commonArguments(repository), `--pg1-path=${directory}`, "--no-archive-async"];
+  const work = join(directory, workDirectory);
+  const options = [...commonArguments(repository), `--pg1-path=${directory}`, `--lock-path=${work}`];
+  const { bavail, bsize } = statfsSync(directory);
+  const ahead = prefetchOptions(optionsOf(repository), work, bavail * bsize)
+    .map(quote)
+    .join(" ");
   const program = [join(programDirectory(), "pgbackrest"), ...options].map(quote).join(" ");
   const waldump = `${quote(join(bindir, "pg_waldump"))} -r Tablespace`;
-  const script = `work=${quote(join(directory, workDirectory))}
+  const script = `work=${quote(work)}
 file=$work/$1
 ${requireSameSettings(quote(join(bindir, "pg_controldata")), timeline)}
 case $1 in *.history) ;; *) echo "${fetchingPrefix}$1" >&2 ;; esac
 missing=$work/missing.\${1#????????}
 case $1 in *.history) ;; *) if [ -e "$missing" ] && { [ -e "$work/ended" ] || [ "$(cat "$missing")" != "$1" ]; }; then exit 1; fi ;; esac
 if [ -e "$file.redirected" ]; then cp "$file.redirected" "$file" || exit 255; else
-  ${program} --log-level-console=off --log-level-stderr=error archive-get "$1" "$file"
+  get() { ${program} --log-level-console=off --log-level-stderr=error "$@"; }
+  if [ -e "$missing" ] || [ -e "$work/recent/00000001\${1#????????}" ]; then get --no-archive-async archive-get "$1" "$file"
+  else get ${ahead} archive-get "$1" "$file"; fi
   case $? in 0) ;; 1) echo "$1" >"$missing" || exit 255; exit 1 ;; *) exit 255 ;; esac
   rm -f "$missing"
   case $1 in *.history) mv "$file" "$2" || exit 255; exit ;; esac
@@ -84,9 +95,9 @@ fi
 ${refuseSplitRecord(waldump)}
 mv "$file" "$2" || exit 255
 `;
-  removeTreeSync(join(directory, workDirectory), "own");
-  mkdirSync(join(directory, workDirectory, "recent"), { recursive: true, mode: 0o700 });
-  writeFileSync(join(directory, workDirectory, "fetch"), script);
+  removeTreeSync(work, "own");
+  mkdirSync(join(work, "recent"), { recursive: true, mode: 0o700 });
+  writeFileSync(join(work, "fetch"), script);
   return `/bin/sh ${workDirectory}/fetch %f "%p"`;
 }
 

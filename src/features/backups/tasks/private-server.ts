@@ -21,9 +21,11 @@ import { descendantsOf, processTable, sum, totalBytesOf } from "../../../postgre
 import { StallGuard, stallLimitOf, stallVariable } from "../../../postgres/os/stall-guard.js";
 import { isolation, noWorkers, readableLog, type Settings } from "../../../postgres/server/isolation.js";
 import { runTool } from "../../../postgres/server/tools.js";
+import { backgroundTransfers, endBackgroundTransfers } from "../../../postgres/wal/background-transfers.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
 import { errorCode } from "../../../storage/errors.js";
 import { BackupError } from "../state/errors.js";
+import { workDirectory } from "./fetch-script.js";
 import type { RunOptions } from "./pgbackrest.js";
 import { cleanEnvironment } from "./pgbackrest.js";
 
@@ -117,6 +119,11 @@ export class PrivateServer {
     return this.#home;
   }
 
+  /** The processes that fetch WAL ahead have their lock there. They are not the server's descendants. */
+  get #fetchDirectory(): string {
+    return join(this.#options.directory, workDirectory);
+  }
+
   /** Changes while its processes read or write. */
   activity(): string {
     const processes = descendantsOf(processTable(), this.#process.pid ?? 0);
@@ -158,6 +165,7 @@ export class PrivateServer {
     await this.#whileWorking(async () => {
       while (this.#isRunning && !this.#isReady) await sleep(20);
     });
+    await endBackgroundTransfers(this.#fetchDirectory);
     return this.#isRunning;
   }
 
@@ -171,7 +179,8 @@ export class PrivateServer {
   /** Kills the server if it stops reading and writing for too long before `wait` resolves. */
   async #whileWorking<T>(wait: () => Promise<T>): Promise<T> {
     const [{ pid }, limitMs] = [this.#process, stallLimitOf({})];
-    const guard = pid !== undefined && limitMs > 0 ? new StallGuard(pid, limitMs, {}) : null;
+    const remoteProgress = async () => backgroundTransfers(this.#fetchDirectory).map(totalBytesOf).join() || null;
+    const guard = pid !== undefined && limitMs > 0 ? new StallGuard(pid, limitMs, { remoteProgress }) : null;
     try {
       return await wait();
     } finally {
@@ -184,6 +193,7 @@ export class PrivateServer {
   async stop(mode: "fast" | "immediate"): Promise<boolean> {
     if (this.#isRunning) this.#process.kill(mode === "fast" ? "SIGINT" : "SIGQUIT");
     await this.#whileWorking(() => this.#exited);
+    await endBackgroundTransfers(this.#fetchDirectory);
     this.#process.stderr?.destroy();
     this.#rename("postgresql.auto.conf.restored", "postgresql.auto.conf");
     rmSync(join(this.#options.directory, "postmaster.opts"), { force: true });

@@ -188,7 +188,7 @@ export class Replay {
   async #checkEnd({ lsn, lastCommitAt }: Position): Promise<string[]> {
     if (!this.#replaysAll) return [];
     const { directory, onDamage } = this.#options;
-    const { stop, archivedToLsn } = this.#plan;
+    const { stop, archivedToLsn, hasLaterWal } = this.#plan;
     const leftBytes = lsnDifference(archivedToLsn, lsn);
     // Archived segments are complete, so replay of valid WAL ends only at one that is missing.
     const isDamaged = leftBytes > 0 && !wasMissing(directory, this.#segment);
@@ -198,6 +198,8 @@ export class Replay {
     const ended = `the restore ended at ${lsn}, before ${describeTarget(stop)}`;
     const last = lastCommitAt === null ? "" : `; its last commit was at ${lastCommitAt}`;
     if (isDamaged) return [`${ended}, because the WAL after that is damaged${last}`];
+    if (hasLaterWal && wasMissing(directory, this.#segment) && this.#startOfSegment() === parseLsn(archivedToLsn))
+      return [`${ended}, because WAL segment ${this.#segment} is not in the archive, although later ones are${last}`];
     if (stop.kind !== "time") return [];
     return [`${ended}, because the archive has no later commit${last}. Any commit that was not archived is missing`];
   }

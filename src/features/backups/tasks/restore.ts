@@ -7,11 +7,13 @@ import { Deadline } from "../../../postgres/deadline.js";
 import { changeSettingsFile } from "../../../postgres/formats/config-file.js";
 import { endAtOnce, serversIn } from "../../../postgres/os/processes.js";
 import type { Bytes } from "../../../postgres/server/tools.js";
+import { endBackgroundTransfers } from "../../../postgres/wal/background-transfers.js";
 import { emptyDirectory } from "../../../storage/deletion.js";
 import type { Repository } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
 import { earlierBackupHint, type RestorePlan } from "../state/plan.js";
 import { withScratch } from "./archive-files.js";
+import { workDirectory } from "./fetch-script.js";
 import { pgbackrest, type RunOptions, requireSupported } from "./pgbackrest.js";
 
 export interface RestoreOptions extends RunOptions {
@@ -63,11 +65,11 @@ export async function restoreFiles(repository: Repository, plan: RestorePlan, op
   changeSettingsFile(join(directory, "postgresql.auto.conf"), written);
 }
 
-/** Kills a private server that outlived an earlier attempt. */
+/** Kills a private server that outlived an earlier attempt, and whatever fetches WAL for it. */
 export async function endServersIn(directory: string): Promise<void> {
   for (const deadline = new Deadline(serverExitMs); ; await sleep(20)) {
     const pids = serversIn(directory);
-    if (pids.length === 0) return;
+    if (pids.length === 0) return void (await endBackgroundTransfers(join(directory, workDirectory)));
     if (deadline.passed) throw new BackupError("backup-failed", `process ${pids[0]} still uses "${directory}"`);
     for (const pid of pids) endAtOnce(pid);
   }

@@ -119,6 +119,24 @@ test("a target before the oldest backup, in the future or behind a gap is refuse
   assert.throws(() => chosen(at(9.5), repository(8)), /has a gap at 0\/8000000/);
 });
 
+test("a segment that was only overtaken ends the archive, and any other missing one is a gap", () => {
+  const latest = (later: ReadonlyArray<readonly [segment: number, atMs: number]>, isUnordered = true) => {
+    const contents = repository();
+    const times: Times = new Map([[2, new Map([[6, 6 * hourMs], [7, 7 * hourMs], [8, 8 * hourMs], ...later])]]);
+    const database = { ...contents.abandoned.database, isUnordered, segments: segmentsOf(times) };
+    const { archivedToLsn, hasLaterWal } = choosePlan(contents, { kind: "latest" }, 100 * hourMs, {
+      ...contents.abandoned,
+      database,
+    });
+    return { archivedToLsn, hasLaterWal };
+  };
+  const [next, gap] = [[10, 9 * hourMs] as const, /has a gap at 0\/9000000/];
+  assert.deepEqual(latest([next, [11, 9 * hourMs + 1000]]), { archivedToLsn: "0/9000000", hasLaterWal: true });
+  assert.throws(() => latest([next], false), gap);
+  assert.throws(() => latest([next, [11, 10 * hourMs]]), gap);
+  assert.throws(() => latest([next, [200, 9 * hourMs]]), gap);
+});
+
 test("the recoverable range begins after the last gap", () => {
   assert.deepEqual(rangeOf(repository().abandoned), { fromMs: 2 * hourMs, untilMs: 10 * hourMs });
   assert.equal(rangeOf(repository(6).abandoned)?.fromMs, 7 * hourMs);

@@ -5,6 +5,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { chooseCloneSources } from "../../../../src/control/server/clone-source.js";
+import { renderConfig, withoutArchivingDefaults } from "../../../../src/features/backups/adapters/config-file.js";
 import {
   type RepositoryFlags,
   readSettings,
@@ -18,6 +19,7 @@ import {
   withOwnCommand,
   withoutOwnCommand,
 } from "../../../../src/features/backups/state/shell-commands.js";
+import { prefetchOptions } from "../../../../src/features/backups/state/transfers.js";
 import { withScratch } from "../../../../src/features/backups/tasks/archive-files.js";
 
 test("a remote repository needs a passphrase or a refusal of one, unless the cluster already uses it", () => {
@@ -241,4 +243,30 @@ test("a file without archive_command keeps the archiving and the retention, and 
   });
   for (const parameters of [{ archive_mode: "off" }, { archive_command: ":" }])
     assert(endsArchiving(current, withBackupSettings(current, { postgresql: { parameters } })));
+});
+
+test("only object stores are archived to asynchronously by default, and the operator's options come first", () => {
+  const render = (options: Record<string, string>, hasRoom = true) =>
+    renderConfig({ location: "", stanza: "main", options }, { pgdata: "/data" }, "/work", hasRoom);
+  const section = (options: Record<string, string>) =>
+    /\[global:archive-push\]\n([^[]*)\n\n/.exec(render(options))?.[1];
+  const s3 = { "repo1-type": "s3" };
+  assert.equal(section(s3), "archive-async=y\nprocess-max=4");
+  assert.equal(section({ ...s3, "process-max": "2" }), "archive-async=y");
+  for (const options of [{}, { "repo1-type": "sftp" }, { ...s3, "archive-async": "n" }])
+    assert.equal(section(options), undefined);
+  assert.equal(render(s3, false), render(s3).replace("archive-async=y", "archive-async=n"));
+  assert.doesNotMatch(withoutArchivingDefaults(render(s3)), /archive-push|async|process-max/);
+});
+
+test("WAL is fetched ahead into an eighth of the free space at most, unless the operator's options differ", () => {
+  const chosen = (options: Record<string, string>, freeBytes: number) =>
+    prefetchOptions(options, "/work", freeBytes).join(" ");
+  assert.match(chosen({}, 2 ** 40), /--process-max=8 --archive-get-queue-max=1073741824 /);
+  assert.match(chosen({ "repo1-type": "sftp" }, 8e8), /--process-max=3 --archive-get-queue-max=100000000 /);
+  assert.match(
+    chosen({ "process-max": "2", "archive-get-queue-max": "4GiB" }, 0),
+    /--process-max=2 --archive-get-queue-max=4GiB /,
+  );
+  assert.equal(chosen({ "archive-async": "n" }, 2 ** 40), "--no-archive-async");
 });
