@@ -1,146 +1,33 @@
-/** A restore and two backups over SFTP, each against pgBackRest's own. The archive has a long run of WAL between two full backups. */
-import { execFile } from "node:child_process";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+/** Backups, restores and WAL with a long round trip to the repository, each against pgBackRest's own. */
 import { delimiter, join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs, promisify } from "node:util";
-import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
-import { readControlFile } from "../../src/postgres/formats/control-file.js";
-import { createCluster } from "../../test/harness/cluster.js";
-import { account, bindir, major, own } from "../../test/harness/installation.js";
-import { waitFor } from "../../test/harness/wait.js";
-import { backupsOf, postponeSchedule, readyToArchive, succeed } from "../../test/support/backups.js";
+import { parseArgs } from "node:util";
 import { debianProgram } from "../../test/support/debian-programs.js";
-import { addOldSegments, nameOfSegment } from "../../test/support/old-wal.js";
-import { addRow, asClient } from "../../test/support/restores.js";
-import { startSftp } from "../../test/support/stores.js";
-import { inDirectory, note, runBenchmark, unlessStopped, wholeNumber } from "../lib/run.js";
-import { Relay } from "./relay.js";
-
-const target = { factor: 1.5, allowanceMs: 10_000 };
-/** With the two full backups, the middle of what the default schedule keeps. */
-const incrementalBackups = 8;
-const limitMs = 3_600_000;
-
-function run(program: string, ...args: string[]): Promise<unknown> {
-  const { PATH, PGPASSFILE } = process.env;
-  const env = { PATH, PGPASSFILE, PG_REPLICA_DISABLE: "1", PGUSER: "postgres" };
-  return promisify(execFile)(program, args, { cwd: "/", env, ...account }).catch(({ message, stdout }) => {
-    throw new Error(`${message}${stdout}`);
-  });
-}
-
-const pgCtl = (data: string, ...args: string[]) => run(join(bindir, "pg_ctl"), "-D", data, "-t", "3600", ...args);
-const archiveIn = (directory: string) => join(directory, `sftp/archive/main/${major}-1`);
-const plainServer = (directory: string) => `-k ${directory} -p 5432 -h '' -c shared_preload_libraries=`;
-
-/** Takes the older backup of a node that has not started yet, and then skips its WAL forward to `segment`. */
-async function age(directory: string, pgdata: string, segment: number): Promise<void> {
-  const config = join(directory, "first.conf");
-  const options = [`repo1-path=${directory}/sftp`, `lock-path=${directory}`, "log-level-file=off", "start-fast=y"];
-  const server = [`pg1-path=${pgdata}`, `pg1-socket-path=${directory}`];
-  writeFileSync(config, ["[global]", ...options, "repo1-bundle=y", "[main]", ...server, ""].join("\n"));
-  writeFileSync(join(directory, "hba.conf"), "local all all trust\n");
-  const stanza = [`--config=${config}`, "--stanza=main"];
-  const archiving = `-c archive_mode=on -c archive_command='pgbackrest ${stanza.join(" ")} archive-push %p'`;
-  const settings = `${plainServer(directory)} -c hba_file=${directory}/hba.conf`;
-  const start = (more: string) => pgCtl(pgdata, "-l", join(directory, "log"), "-o", `${settings} ${more}`, "start");
-  await run("pgbackrest", ...stanza, "--no-online", "stanza-create");
-  await start(archiving);
-  await run("pgbackrest", ...stanza, "backup").finally(() => pgCtl(pgdata, "stop"));
-  const archived = readdirSync(join(archiveIn(directory), "0000000100000000")).map((name) => name.slice(16, 24));
-  addOldSegments(archiveIn(directory), 1, Number.parseInt(archived.sort().at(-1) ?? "", 16) + 1, segment);
-  await run(join(bindir, "pg_resetwal"), "-l", nameOfSegment(1, segment), pgdata);
-  await start("-c archive_mode=off");
-  await pgCtl(pgdata, "stop");
-}
-
-async function timed(work: () => Promise<unknown>): Promise<number> {
-  const startedMs = performance.now();
-  await work();
-  return Math.round(performance.now() - startedMs);
-}
-
-async function compare(name: string, stock: () => Promise<unknown>, managed: () => Promise<unknown>) {
-  const [stockMs, managedMs] = [await timed(stock), await timed(managed)];
-  note(`${name}: ${managedMs} ms, against ${stockMs} ms`);
-  return { name, stockMs, managedMs, held: managedMs <= target.factor * stockMs + target.allowanceMs };
-}
-
-async function measure(cluster: DemoCluster, directory: string) {
-  const stanza = [`--config=${cluster.node("a").pgdata}/pg_replica/pgbackrest.conf`, "--stanza=main"];
-  const time = await addRow(cluster, 1);
-  await addRow(cluster, 2);
-  const [data, copy] = [join(directory, "stock"), join(directory, "copy")];
-  const stockRestore = async () => {
-    const recovery = ["--type=time", `--target=${time}`, "--target-action=promote", "--archive-mode=off"];
-    await run("pgbackrest", ...stanza, ...recovery, `--pg1-path=${data}`, "restore");
-    await pgCtl(data, "-l", join(directory, "log"), "-o", plainServer(directory), "start");
-    await waitFor("recovery to end", () => readControlFile(data).state === "in production", limitMs, 50);
-  };
-  const restore = () => succeed(cluster, "a", "restore", "--into", copy, "--to", time, "--bindir", bindir);
-  // pgBackRest needs the target in the archive. pg_replica sees to that itself, so it gets another segment to wait for.
-  const last = await asClient(cluster, "SELECT pg_walfile_name(pg_switch_wal())");
-  const isArchived = `SELECT last_archived_wal >= '${last}' FROM pg_stat_archiver`;
-  await waitFor("the archiver", async () => (await asClient(cluster, isArchived)) === "t", limitMs, 200);
-  const stopCopies = () =>
-    Promise.allSettled([data, join(copy, "data")].map((path) => pgCtl(path, "-m", "immediate", "stop")));
-  const results = [await compare("restore", stockRestore, restore).finally(stopCopies)];
-  for (const type of ["incr", "full"]) {
-    const stock = () =>
-      run("pgbackrest", ...stanza, `--type=${type}`, "--pg1-user=postgres", "--no-expire-auto", "backup");
-    results.push(await compare(`${type} backup`, stock, () => succeed(cluster, "a", "backup", "now", "--type", type)));
-  }
-  return results;
-}
+import { inDirectory, runBenchmark, wholeNumber } from "../lib/run.js";
+import { measureBackups } from "./backups.js";
+import { measureWal } from "./wal.js";
 
 runBenchmark("distant", async () => {
   const { values } = parseArgs({
     options: {
+      only: { type: "string" },
       segments: { type: "string", default: "20000" },
-      "round-trip-ms": { type: "string", default: "70" },
+      backlog: { type: "string", default: "80" },
+      "round-trip-ms": { type: "string" },
       keep: { type: "boolean", default: false },
     },
   });
+  const { only, keep } = values;
+  if (only !== undefined && only !== "sftp" && only !== "s3") throw new Error('--only must be "sftp" or "s3"');
   const segments = wholeNumber("--segments", values.segments);
-  const roundTripMs = wholeNumber("--round-trip-ms", values["round-trip-ms"]);
+  const backlog = wholeNumber("--backlog", values.backlog);
+  const roundTrip = (usual: string) => wholeNumber("--round-trip-ms", values["round-trip-ms"] ?? usual);
+  const [roundTripMs, s3RoundTripMs] = [roundTrip("70"), roundTrip("80")];
   // Debian 12's pgBackRest has no SFTP.
   process.env.PATH = [join(debianProgram("pgbackrest"), "../../pgbackrest/path"), process.env.PATH].join(delimiter);
-  return inDirectory(values.keep, async (directory) => {
-    own(directory);
-    const sftp = await startSftp(directory);
-    const relay = new Relay(sftp.port);
-    const throughRelay = (text: string) => text.replace(`:${sftp.port}`, `:${port}`);
-    const port = await relay.listen();
-    writeFileSync(join(directory, "known_hosts"), throughRelay(readFileSync(join(directory, "known_hosts"), "utf8")));
-    const cluster = await createCluster({
-      names: ["a"],
-      failoverTimeoutMs: 20_000,
-      settings: readyToArchive,
-      afterInit: ({ pgdata }) => age(directory, pgdata, segments),
-    });
-    const work = async () => {
-      await cluster.start();
-      process.env.PGPASSFILE = cluster.passfile;
-      await asClient(cluster, "CREATE TABLE marks (id int PRIMARY KEY)");
-      await postponeSchedule(cluster, "a");
-      await succeed(cluster, "a", "backup", "setup", ...sftp.repository.map(throughRelay), "--no-encryption", "--yes");
-      // The cluster's first timeline has begun a directory, which in an old cluster would be filled up to here.
-      addOldSegments(archiveIn(directory), 2, segments - (segments % 256), segments);
-      for (let count = 0; count < incrementalBackups; count += 1)
-        await succeed(cluster, "a", "backup", "now", "--type", "incr");
-      note(`restorable: ${JSON.stringify((await backupsOf(cluster, "a")).recoverable)}`);
-      // A backup's time is known only to the second.
-      await sleep(1000);
-      relay.roundTripMs = roundTripMs;
-      const results = await measure(cluster, directory);
-      console.log(JSON.stringify({ segments, roundTripMs, results }));
-      return results.every(({ held }) => held) ? 0 : 1;
-    };
-    return unlessStopped(work()).finally(async () => {
-      relay.roundTripMs = 0;
-      await cluster.destroy();
-      await sftp.service.stop();
-    });
-  });
+  const results = [
+    ...(only === "s3" ? [] : await inDirectory(keep, (directory) => measureBackups(directory, segments, roundTripMs))),
+    ...(only === "sftp" ? [] : await inDirectory(keep, (directory) => measureWal(directory, backlog, s3RoundTripMs))),
+  ];
+  console.log(JSON.stringify({ segments, roundTripMs, backlog, s3RoundTripMs, results }));
+  return results.every(({ held }) => held) ? 0 : 1;
 });
