@@ -141,8 +141,8 @@ export class BackupKeeper {
     const { backups } = this.#context.state();
     this.#isChecking = true;
     // Rewrite the settings file, without which archiving fails. If that fails, the next visit reports why.
-    if (this.#visit === null && backups?.version === this.#installedVersion)
-      await access.install(backups.repository).catch(() => undefined);
+    // A visit must not delay this, because the file also depends on the free space.
+    if (backups?.version === this.#installedVersion) await access.install(backups.repository).catch(() => undefined);
     this.#archiver = await access.archiver().catch(() => this.#archiver);
     const isReady = isOwnCommand(this.#archiver?.command ?? "");
     this.#nextPollAtMs = this.#context.clock.now() + (isReady ? pollIntervalMs : backoff.firstMs);

@@ -167,8 +167,7 @@ export function reachOf(history: History, backup: BackupSet): Reach {
  */
 function isOvertaken(history: History, missing: number): boolean {
   const { isUnordered, segments } = history.database;
-  if (!isUnordered || timelineOfSegment(history, missing) !== history.timeline) return false;
-  if (segments.has(history.timeline, missing + 1 + overtakingLimit.segments)) return false;
+  if (!isUnordered || segments.has(history.timeline, missing + 1 + overtakingLimit.segments)) return false;
   const times = segments.timesFrom(history.timeline, missing + 1);
   return Math.max(...times) - Math.min(...times) <= overtakingLimit.ms;
 }

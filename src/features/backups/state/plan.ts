@@ -20,6 +20,7 @@ import {
   segmentAt,
   segmentStart,
   timelineAt,
+  timelineOfSegment,
 } from "./contents.js";
 import { BackupError } from "./errors.js";
 import { describeTarget, type RestoreTarget, type Stop, stopSchema } from "./target.js";
@@ -135,7 +136,7 @@ function requireWal(
       ? stop.atMs > archivedAtMs + clockToleranceMs
       : stop.kind === "lsn"
         ? compareLsn(stop.lsn, end) >= 0
-        : isGap;
+        : isGap || (hasLaterWal && timelineOfSegment(history, segment) !== history.timeline);
   if (isBeyond) throw unreachable(stop, `${limit}, which was archived at ${formatTime(archivedAtMs)}`);
   return { archivedToLsn: end, ...(hasLaterWal && { hasLaterWal }) };
 }

@@ -137,6 +137,32 @@ test("a segment that was only overtaken ends the archive, and any other missing 
   assert.throws(() => latest([next, [200, 9 * hourMs]]), gap);
 });
 
+test("a new primary's WAL may overtake its backlog, but is not restored without it", () => {
+  const contents = repository();
+  const times: Times = new Map([
+    [
+      1,
+      new Map([
+        [1, hourMs],
+        [2, 2 * hourMs],
+      ]),
+    ],
+    [2, new Map([[4, 4 * hourMs]])],
+  ]);
+  const database = {
+    ...contents.abandoned.database,
+    backups: [backup("first", 1, 2)],
+    isUnordered: true,
+    segments: segmentsOf(times),
+  };
+  const history = { ...contents.abandoned, database };
+  assert.deepEqual(rangeOf(history), { fromMs: 2 * hourMs, untilMs: 2 * hourMs });
+  assert.throws(
+    () => choosePlan(contents, { kind: "latest" }, 100 * hourMs, history),
+    /the archive ends at 0\/3000000/,
+  );
+});
+
 test("the recoverable range begins after the last gap", () => {
   assert.deepEqual(rangeOf(repository().abandoned), { fromMs: 2 * hourMs, untilMs: 10 * hourMs });
   assert.equal(rangeOf(repository(6).abandoned)?.fromMs, 7 * hourMs);
