@@ -1,12 +1,12 @@
 /** Archives a backlog of full segments to S3 and replays it, with default settings, against a pgBackRest that is tuned for both. */
-import { readdirSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { readControlFile } from "../../src/postgres/formats/control-file.js";
 import { createCluster } from "../../test/harness/cluster.js";
 import { bindir, own } from "../../test/harness/installation.js";
 import { waitFor } from "../../test/harness/wait.js";
-import { archiverOf, backupsOf, postponeSchedule, readyToArchive, succeed } from "../../test/support/backups.js";
+import { archiverOf, postponeSchedule, readyToArchive, succeed } from "../../test/support/backups.js";
 import { asClient } from "../../test/support/restores.js";
 import { startS3 } from "../../test/support/stores.js";
 import { note, unlessStopped } from "../lib/run.js";
@@ -59,30 +59,28 @@ async function compareArchiving(cluster: DemoCluster, directory: string, stock: 
   return result("archiving", stockMs, managedMs);
 }
 
-/** The cost of the WAL is that of a restore to its end, less that of a restore to the end of the backup. */
-async function compareReplay(cluster: DemoCluster, directory: string, stock: readonly string[]) {
-  const label = (await backupsOf(cluster, "a")).lastBackup?.label ?? "";
-  const copy = join(directory, "copy");
-  const timeRestore = (data: string, restore: () => Promise<unknown>) =>
-    timed(restore).finally(async () => {
-      await pgCtl(data, "-m", "immediate", "stop").catch(() => undefined);
-      await run("rm", "-rf", copy);
-    });
-  const stockMs = (...target: string[]) =>
-    timeRestore(copy, async () => {
-      await run("pgbackrest", ...stock, ...target, "--archive-mode=off", `--pg1-path=${copy}`, "restore");
-      await pgCtl(copy, "-l", join(directory, "log"), "-o", plainServer(directory), "start");
-      await waitFor("recovery to end", () => readControlFile(copy).state === "in production", limitMs, 50);
-    });
-  const managedMs = (to: string) =>
-    timeRestore(join(copy, "data"), () =>
-      succeed(cluster, "a", "restore", "--into", copy, "--to", to, "--bindir", bindir),
-    );
-  return result(
-    "replay",
-    (await stockMs()) - (await stockMs("--type=immediate", "--target-action=promote")),
-    (await managedMs("latest")) - (await managedMs(label)),
+/** Returns how long the server in `data` was in recovery during `restore`, and stops it. */
+async function recoveryMs(data: string, restore: () => Promise<unknown>): Promise<number> {
+  const isRecovering = () =>
+    existsSync(join(data, "postmaster.pid")) && readControlFile(data).state === "in archive recovery";
+  const watch = async () => {
+    await waitFor("recovery to begin", isRecovering, limitMs, 20);
+    return timed(() => waitFor("recovery to end", () => !isRecovering(), limitMs, 20));
+  };
+  const [ms] = await Promise.all([watch(), restore()]).finally(() =>
+    pgCtl(data, "-m", "immediate", "stop").catch(() => undefined),
   );
+  return ms;
+}
+
+async function compareReplay(cluster: DemoCluster, directory: string, stock: readonly string[]) {
+  const [data, copy] = [join(directory, "stock"), join(directory, "copy")];
+  const stockMs = await recoveryMs(data, async () => {
+    await run("pgbackrest", ...stock, "--archive-mode=off", `--pg1-path=${data}`, "restore");
+    await pgCtl(data, "-l", join(directory, "log"), "-o", plainServer(directory), "start");
+  });
+  const restore = () => succeed(cluster, "a", "restore", "--into", copy, "--to", "latest", "--bindir", bindir);
+  return result("replay", stockMs, await recoveryMs(join(copy, "data"), restore));
 }
 
 export async function measureWal(directory: string, backlog: number, roundTripMs: number) {
