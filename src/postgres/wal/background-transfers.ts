@@ -42,7 +42,7 @@ export async function endBackgroundTransfers(directory: string): Promise<boolean
  */
 export async function restartBackgroundArchiving(pgdata: string): Promise<void> {
   if (!(await endBackgroundTransfers(transferDirectory(pgdata)))) return;
-  const isPush = (pid: number) => /pgbackrest .* archive-push pg_wal\/\S+$/.test(titleOf(pid));
+  const isPush = (pid: number) => titleOf(pid).split(" ").at(-2) === "archive-push";
   for (const pid of workingIn(pgdata, runningPids()).filter(isPush)) endAtOnce(pid);
 }
 
