@@ -3,7 +3,7 @@
  * the target would lose to any standby that reports sooner or has received one more record.
  */
 
-import type { Millis } from "../../../raft/types.js";
+import type { Millis, NodeId } from "../../../raft/types.js";
 import { hasSet } from "../../durability/rules.js";
 import { replayStallMs } from "../../peers/advance.js";
 import type { Recruit } from "../../state/promotion.js";
@@ -34,8 +34,11 @@ export function whyTargetIsAwaited(
   const sinceMs = input.targetSinceMs ?? input.phaseSinceMs;
   // Restart the time limit whenever an operator's candidate advances. A target that the leader has picked is not worth
   // that wait.
-  const advancedAtMs = recruit.reason === "not-renewed" ? null : heard.advance?.atMs;
-  const idleMs = input.now - Math.max(sinceMs, advancedAtMs ?? sinceMs);
+  const idleMsOf = (id: NodeId) => {
+    const advancedAtMs = recruit.reason === "not-renewed" ? null : input.gossip.get(id)?.advance?.atMs;
+    return input.now - Math.max(sinceMs, advancedAtMs ?? sinceMs);
+  };
+  const idleMs = idleMsOf(target.id);
   const [position] = candidatesAmong(admitted, [target]);
   if (position === undefined) {
     // Wait only for a target that has not answered or has a bound. One that has declined to report is not merely slow.
@@ -44,7 +47,9 @@ export function whyTargetIsAwaited(
   }
   const isOffered = offersTo(input, target.id).some(({ offer }) => lacks(position.report, offer));
   const limitMs = fetchLimitMs(input, chosen, isOffered);
-  return idleMs <= limitMs ? `waiting for ${target.name} to fetch the WAL that it lacks` : null;
+  // A slow disk may deliver the offered WAL late, and then to the rival a moment before the target.
+  const waitedMs = isOffered ? Math.min(idleMs, idleMsOf(chosen.member.id)) : idleMs;
+  return waitedMs <= limitMs ? `waiting for ${target.name} to fetch the WAL that it lacks` : null;
 }
 
 function fetchLimitMs({ state, roundTripMs = 0 }: LeaderInput, chosen: Candidate, isOffered: boolean): Millis {

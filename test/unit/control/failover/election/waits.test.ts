@@ -143,6 +143,19 @@ test("an operator's candidate is awaited for as long as its replay advances, but
   assert.equal(afterAMinute("not-renewed"), "promote 2");
 });
 
+test("if the offered WAL comes late, a requested node gets 3 s from when its rival has received it", () => {
+  const cluster = steadyCluster();
+  const { first: token } = cluster;
+  cluster.begin({ reason: "operator", target: 3 });
+  const offering = { ...crashed(token, "0/200"), walOffer: { token, timeline: 2, endLsn: "0/300" } };
+  const before = heard({ 1: offering, 2: { token, replayLsn: "0/200" }, 3: {} });
+  const given = { 2: at(token, "0/300"), 3: at(token, "0/200") };
+  const withGossip = (gossip: typeof before) => elect(cluster, given, { ...leaseEnded, ...after(20_000), gossip });
+  const justFetched = thenHeard(before, 2, { token, replayLsn: "0/200", handedLsn: "0/300" });
+  assert.match(withGossip(justFetched), /waiting for c to fetch the WAL that it lacks/);
+  assert.equal(withGossip(before), "promote 2");
+});
+
 test("before the old primary is chosen again, a requested node gets a lease and 3 s to fetch its WAL", () => {
   const cluster = steadyCluster();
   cluster.begin({ reason: "operator", target: 2 });
