@@ -4,6 +4,7 @@ import { createHash } from "node:crypto";
 import { join } from "node:path";
 import * as v from "valibot";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
+import { errorCode } from "../../storage/errors.js";
 import type { Environment } from "./environment.js";
 import type { VolumeVerdict } from "./volume-origin.js";
 
@@ -26,11 +27,21 @@ const claimsSchema = v.pipe(
 );
 const recordFile = (pgdata: string) => `${pgdata}.kubernetes`;
 
+/** With `runAsUser: 0`, only root may read the token, and the entry point has become postgres by now. */
+function readIfPermitted(path: string): string | null {
+  try {
+    return readFileIfThere(path);
+  } catch (error) {
+    if (errorCode(error) === "EACCES") return null;
+    throw error;
+  }
+}
+
 /** Reads the files that Kubernetes gives each pod, and contacts nobody. Returns null if there are none. */
 export function readIdentity(directory = "/var/run/secrets/kubernetes.io/serviceaccount"): KubernetesIdentity | null {
-  const authority = readFileIfThere(join(directory, "ca.crt"));
+  const authority = readIfPermitted(join(directory, "ca.crt"));
   if (authority === null) return null;
-  const payload = readFileIfThere(join(directory, "token"))?.split(".")[1] ?? "";
+  const payload = readIfPermitted(join(directory, "token"))?.split(".")[1] ?? "";
   const claims = v.safeParse(claimsSchema, Buffer.from(payload, "base64url").toString());
   return {
     name: `kubernetes-${createHash("sha256").update(authority).digest("hex").slice(0, 12)}`,

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -88,4 +88,20 @@ test("a volume in another Kubernetes cluster accepts only an answer that names t
     judgeArrival({ name, account: "1" }, { PG_REPLICA_MOVED_TO: moved, PG_REPLICA_COPIED_TO: copied });
   assert.deepEqual([verdictOf(name, ""), verdictOf("", name), verdictOf(name, name)], ["moved", "copied", "unknown"]);
   for (const earlier of ["", "prod.svc", "kubernetes-000000000000"]) assert.equal(verdictOf(earlier, ""), "unknown");
+});
+
+test("a token that the container may not read counts as none", (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "pg_replica-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  chmodSync(directory, 0o755);
+  writeFileSync(join(directory, "ca.crt"), "one");
+  chmodSync(join(directory, "ca.crt"), 0o644);
+  writeFileSync(join(directory, "token"), "", { mode: 0 });
+  const own = process.geteuid?.() ?? 0;
+  process.seteuid?.(own || "nobody");
+  try {
+    assert.equal(readIdentity(directory)?.account, null);
+  } finally {
+    process.seteuid?.(own);
+  }
 });
