@@ -106,7 +106,7 @@ function describeHold({ timeline, obstacle }: HeldTimeline): Finding {
         ]
       : [
           `it could not ask the archive which timelines it has (${obstacle.why})`,
-          "Make the archive reachable from this node. If only restore_command is at fault, correct or remove it.",
+          'Make the archive reachable from this node. If it is lost, run "pg_replica backup setup" again, or "pg_replica backup disable". With commands of your own, correct or remove both archive_command and restore_command.',
         ];
   return warning("archive", "timeline", `this server is not archiving, because ${cause}`, fix);
 }

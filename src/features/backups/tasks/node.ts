@@ -54,7 +54,7 @@ export function loginEnvironment({ server, dsn }: BackupNode): Record<string, st
 
 export const timelineSql = "('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int";
 
-/** Longer than the agent asks an archive that does not answer. */
+/** Longer than one question to an archive that hangs. */
 const permitMs = 90_000;
 
 /** Like the archiver, writes nothing under a timeline's name until the agent permits it. @throws BackupError */
