@@ -84,11 +84,11 @@ export function rebuildFromRepository(original: Release): Promise<void> {
   return withCopyOfRepository(original, "rebuilt", async (rebuilt) => {
     await rebuilt.declare(secondRelease);
     await rebuilt.waitForLog(podName(0), /not creating an empty database/);
-    await rebuilt.apply({
-      "backup.restore": "true",
-      "backup.replaceOriginal": "true",
-      "backup.restoreTo": (await firstBackup(original)) ?? "",
-    });
+    await rebuilt.declare({ "backup.restore": "true", "backup.restoreTo": (await firstBackup(original)) ?? "" });
+    const answer = /backup\.replaceOriginal=(\S+)/;
+    await rebuilt.waitForLog(podName(0), answer);
+    const [, cluster = ""] = answer.exec(await rebuilt.kubernetes.kubectl("logs", podName(0))) ?? [];
+    await rebuilt.apply({ "backup.replaceOriginal": cluster });
     await rebuilt.waitForHealthy();
     assert.equal((await rebuilt.query(rebuilt.primary, "TABLE pgbench_branches")).length, 2);
 

@@ -138,7 +138,8 @@ backup:
   # Without this, empty volumes wait if the repository has backups.
   restore: false
   # A restore waits for this promise that the original never runs again, because it continues the original's backups.
-  replaceOriginal: false
+  # Give the name of the Kubernetes cluster that the first pod logs, so that a copy of these values restores nothing elsewhere.
+  replaceOriginal: ""
   # Any other target is used only once.
   restoreTo: latest
   # For the container that applies these settings.

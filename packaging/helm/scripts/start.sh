@@ -18,6 +18,13 @@ fi
 # A restored cluster writes to the repository, so manifests that were copied to another namespace restore nothing.
 if [ -s /chart/restore-option ] && [ -n "${PG_REPLICA_REPOSITORY:-}" ] && [ "$(</chart/namespace)" = "$CHART_NAMESPACE" ]; then
   PG_REPLICA_RESTORE="$PG_REPLICA_REPOSITORY $(</chart/restore-option)"
+  # The promise names this Kubernetes cluster, as src/cli/container/kubernetes-origin.ts does, so it does not count in another.
+  cluster=kubernetes-$(sha256sum /var/run/secrets/kubernetes.io/serviceaccount/ca.crt | cut -c1-12)
+  if [ "$(</chart/replace-original)" = "$cluster" ]; then
+    PG_REPLICA_RESTORE+=" --replace-original"
+  elif [ ! -e "$PGDATA.node" ]; then
+    echo "a restore continues the original's backups; if the original will never run again, set backup.replaceOriginal=$cluster"
+  fi
   export PG_REPLICA_RESTORE
 fi
 

@@ -15,6 +15,9 @@
 {{- if and .Values.backup.restore (not (include "pg-replica.repository" .)) }}
   {{- fail "backup.restore needs backup.repository or backup.existingClaim" }}
 {{- end }}
+{{- if not (regexMatch "^(kubernetes-[0-9a-f]{12})?$" (.Values.backup.replaceOriginal | default "" | toString)) }}
+  {{- fail "backup.replaceOriginal must name this Kubernetes cluster; set only backup.restore, and take the name from the first pod's log" }}
+{{- end }}
 {{- if and .Values.persistence.copiedTo .Values.persistence.movedTo }}
   {{- fail "persistence.copiedTo and persistence.movedTo are both set; use only one" }}
 {{- end }}

@@ -9,7 +9,8 @@ data:
   idle-pods: {{ join " " .Values.idlePods | quote }}
   replicas: {{ quote .Values.replicaCount }}
   namespace: {{ quote .Release.Namespace }}
-  restore-option: {{ if .Values.backup.restore }}{{ print (include "pg-replica.shellWord" (print "--to=" (.Values.backup.restoreTo | default "latest"))) (ternary " --replace-original" "" (.Values.backup.replaceOriginal | default false)) | quote }}{{ else }}""{{ end }}
+  restore-option: {{ if .Values.backup.restore }}{{ include "pg-replica.shellWord" (print "--to=" (.Values.backup.restoreTo | default "latest")) | quote }}{{ else }}""{{ end }}
+  replace-original: {{ .Values.backup.replaceOriginal | default "" | quote }}
   copied-to: {{ .Values.persistence.copiedTo | default "" | quote }}
   moved-to: {{ .Values.persistence.movedTo | default "" | quote }}
   {{- (.Files.Glob "scripts/*").AsConfig | nindent 2 }}

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { execFile, execFileSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
@@ -13,6 +13,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { parseAllDocuments } from "yaml";
 import { splitWords } from "../../../src/cli/container/environment.js";
+import { readIdentity } from "../../../src/cli/container/kubernetes-origin.js";
 import { pooledLimits } from "../../../src/cli/routing/pooled-limits.js";
 
 interface PodSpec {
@@ -146,7 +147,7 @@ const everything = {
     optionsSecret: "keys",
     passphraseSecret: "phrase",
     restore: true,
-    replaceOriginal: true,
+    replaceOriginal: "kubernetes-3f9c0a17b2e4",
     restoreTo: awkward,
   },
   podMonitor: { enabled: true, labels: { release: "prometheus" } },
@@ -370,7 +371,33 @@ test("parameters and the restore target reach the container unchanged", () => {
     ["autovacuum_freeze_max_age=500000000", `cluster_name=${escaped}`, "jit=false"],
   );
   assert.equal(splitWords(env.find(({ name }) => name === "PG_REPLICA_REPOSITORY")?.value ?? "")[0], "--repo=s3://b/p");
-  assert.deepEqual(splitWords(configOf(full)["restore-option"] ?? ""), [`--to=${awkward}`, "--replace-original"]);
+  assert.deepEqual(splitWords(configOf(full)["restore-option"] ?? ""), [`--to=${awkward}`]);
+});
+
+test("the promise to replace the original counts only in the Kubernetes cluster that it names", (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "pg_replica-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const start = (authority: string, replaceOriginal: string) => {
+    const config = configOf(render({ ...everything, backup: { ...everything.backup, replaceOriginal } }));
+    const script = config["start.sh"]?.replace(/\/chart\b|\/var\/run\/secrets\S+serviceaccount/g, directory) ?? "";
+    // The other scripts would contact the server and Kubernetes.
+    const files = { ...config, "passwords.sh": "", "publish-ca.sh": "", "ca.crt": authority };
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text);
+    writeFileSync(join(directory, "pg_replica-entrypoint"), '#!/bin/sh\necho "$PG_REPLICA_RESTORE"', { mode: 0o755 });
+    const env = {
+      PATH: `${directory}:${process.env.PATH}`,
+      PGDATA: join(directory, "data"),
+      PG_REPLICA_NODE_ID: "db-1",
+      PG_REPLICA_REPOSITORY: "--repo=/backups",
+      CHART_NAMESPACE: "shop",
+      CHART_DOMAIN: "db.shop",
+    };
+    return execFileSync("bash", ["-c", script], { env, encoding: "utf8" });
+  };
+  const [, name = ""] = /backup.replaceOriginal=(\S+)/.exec(start("production", "")) ?? [];
+  assert.equal(name, readIdentity(directory)?.name);
+  assert.match(start("production", name), /^--repo=\S+ .* --replace-original\n$/);
+  assert.doesNotMatch(start("rehearsal", name), /--replace-original/);
 });
 
 test("invalid values are refused with their name", () => {
@@ -386,6 +413,7 @@ test("invalid values are refused with their name", () => {
     [{ persistence: { copiedTo: "staging" } }, /this release is in namespace "shop"/],
     [{ persistence: { copiedTo: "shop", movedTo: "shop" } }, /both set/],
     [{ backup: { restore: true } }, /backup.restore needs/],
+    [{ backup: { replaceOriginal: true } }, /take the name from the first pod's log/],
     [{ backup: { restore: true, existingClaim: "c" } }, /a new password would not match/],
   ];
   for (const [values, message] of cases) assert.throws(() => render(values), message);
