@@ -147,6 +147,8 @@ export function modelHandedWal(
           const branch = branchesOf(cluster)[bytes[0] ?? damaged];
           const count = bytes.filter((byte) => byte !== damaged).length;
           if (count < bytes.length) cluster.marks.handedWalDamaged++;
+          // A bad disk's bytes replace whatever the standby has in their place.
+          if (count < bytes.length && fromLsn(at) + count < host.written) host.loseWal("zeroed", fromLsn(at) + count);
           // Nothing after a gap can be replayed.
           if (branch === undefined || fromLsn(at) > host.written) return;
           const isItsHistory = host.written <= commonEnd(host.branch, branch);
@@ -175,7 +177,7 @@ export function hasHandedWal({ handed, timeline, replayed }: AgentHost): boolean
 
 /** What a node sends if it makes no offer, as when the peers are not authenticated. */
 export function withoutOffer(message: AppMessage): AppMessage {
-  if (message.kind !== "gossip" || message.gossip.walOffer === undefined) return message;
-  const { walOffer: _offer, ...gossip } = message.gossip;
+  if (message.kind !== "gossip" || !(message.gossip.walOffer || message.gossip.walTail)) return message;
+  const { walOffer: _offer, walTail: _tail, ...gossip } = message.gossip;
   return { ...message, gossip };
 }
