@@ -196,6 +196,7 @@ async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
     await leaveArchiveBeforeStart(server);
   } else {
     rejoin.phase = found;
+    rejoin.reuniteData();
     rejoin.info(`rejoin: continuing in phase "${found.phase}" (${intent.why})`);
   }
   try {

@@ -72,6 +72,11 @@ export class Rejoin {
     throw new PrepareError("PREPARE_SOURCE_NOT_READY", message);
   }
 
+  /** Returns the databases that a rewind has borrowed to the staged directory. */
+  reuniteData(): void {
+    if (this.phase.phase === "rewind") this.shadow.giveBack();
+  }
+
   /** Ends the rejoin with the data that the node had. */
   keepData(kept: Kept): void {
     this.removeScratch();

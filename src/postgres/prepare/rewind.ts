@@ -53,7 +53,7 @@ export async function rewind(rejoin: Rejoin, intent: RejoinIntent): Promise<Prep
     let result: RewindResult;
     try {
       const plan = await planRewind(rejoin, intent, source);
-      result = isUnable(plan) ? plan : await rewindShadow(rejoin, plan);
+      result = isUnable(plan) ? plan : await rewindShadow(rejoin, plan).finally(() => rejoin.reuniteData());
     } catch (error) {
       if (error instanceof PrepareError || errorCode(error) === "TOOL_NOT_FOUND") throw error;
       isPermanent &&= !mayBeTemporary(error);
@@ -181,7 +181,7 @@ async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<RewindResult> {
   const sizes = rejoin.shadow.create(
     plan.target,
     plan.sharedTimeline,
-    earlier?.sizes ?? {},
+    earlier?.sizes ?? null,
     discarded?.copiedDatabases,
   );
   wal.addToShadow("common");
@@ -207,8 +207,10 @@ async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<RewindResult> {
     const hazard = await findReplayHazard(source, wal.pages(), replayed);
     if (hazard !== null) return unable(hazard);
     await syncDataDirectory(rejoin.tool, rejoin.shadow.path);
+    rejoin.shadow.complete();
     return "rewound";
   }
+  rejoin.reuniteData();
   rejoin.enter("ready");
   // Re-clone if crash recovery ran, because the primary's WAL cannot follow the checkpoint that it wrote here.
   if (rejoin.phase.recovered) return unable("pg_rewind saw no divergence although crash recovery wrote WAL here");
@@ -220,6 +222,7 @@ async function runOnShadow(rejoin: Rejoin, source: Source, relay: RewindRelay | 
   const wasIntact = rejoin.isIntact();
   const from = { sourceDsn: relay?.dsn ?? source.dsn, isRelayed: relay !== null };
   rejoin.enter("rewind");
+  rejoin.shadow.borrow();
   try {
     return await runRewind({
       ...rejoin.tool,
@@ -228,7 +231,10 @@ async function runOnShadow(rejoin: Rejoin, source: Source, relay: RewindRelay | 
       onProgress: rejoin.progress("rewind"),
     });
   } catch (error) {
-    if (wasIntact && error instanceof ToolError && !mayHaveWritten(error)) rejoin.enter("ready");
+    if (wasIntact && error instanceof ToolError && !mayHaveWritten(error)) {
+      rejoin.reuniteData();
+      rejoin.enter("ready");
+    }
     throw error;
   }
 }

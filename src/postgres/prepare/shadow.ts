@@ -4,6 +4,9 @@
  *
  * pg_rewind writes through the links, but what it creates and deletes reaches the staged directory only in `apply`.
  * The original WAL and pg_control therefore survive an interrupted rewind, which can be repeated.
+ *
+ * Linking every table's files would cost as much as the rewind. The shadow therefore borrows the whole directory of a database
+ * that has nothing to hide from pg_rewind.
  */
 
 import {
@@ -18,6 +21,8 @@ import {
   readdirSync,
   readlinkSync,
   realpathSync,
+  renameSync,
+  type Stats,
   statSync,
   symlinkSync,
   truncateSync,
@@ -29,6 +34,7 @@ import { removeTreeSync } from "../../storage/deletion.js";
 import { fsyncDirectory } from "../../storage/durable-file.js";
 import { errorCode } from "../../storage/errors.js";
 import { readBytesSync } from "../../storage/limited-read.js";
+import { entriesSync } from "../../storage/walk.js";
 import { isThere, ownEntries } from "../directory/entries.js";
 import { isOrdinary, isPostgresName, isStray, removeData, scratchPrefix } from "../directory/strays.js";
 import { changeControlFile } from "../formats/control-file.js";
@@ -56,6 +62,7 @@ export class Shadow {
   readonly #mode: number;
   /** Hard links cannot cross file systems, so pg_wal and each tablespace hold their own part under this name. */
   readonly #partName: string;
+  #borrowable: string[] = [];
 
   constructor(pgdata: string, staging: string, major: () => number) {
     const { ino, mode } = statSync(pgdata);
@@ -68,34 +75,99 @@ export class Shadow {
   }
 
   /**
-   * @param earlierSizes the result of this call before an interrupted rewind. Data appended since is cut off, because it
-   *   may be incomplete and pg_rewind would not fetch it again. Every other block that was written is fetched again.
+   * Creates the shadow, except for the databases that `borrow` adds.
+   * @param earlierSizes the result of this call before an interrupted rewind. Data appended or created since is left out,
+   *   because it may be incomplete and pg_rewind would not fetch it again. Every other block that was written is fetched again.
    * @param omitted the databases that pg_rewind is to fetch whole
    * @returns the size of each data file
    */
-  create(target: Lineage, sharedTimeline: number, earlierSizes: FileSizes, omitted?: ReadonlySet<number>): FileSizes {
+  create(
+    target: Lineage,
+    sharedTimeline: number,
+    earlierSizes: FileSizes | null,
+    omitted?: ReadonlySet<number>,
+  ): FileSizes {
     this.#removeLinks();
+    this.#borrowable = [];
     const sizes: Record<string, number> = {};
+    /** Records a file's size. Returns false if the file is left out, so that pg_rewind fetches it whole. */
+    const admit = (path: string, stat: Stats) => {
+      const earlier = earlierSizes === null ? stat.size : earlierSizes[path];
+      if (earlier === undefined || !stat.isFile() || !isOrdinary(stat)) return false;
+      if (earlier < stat.size) truncateSync(`${this.#staging}/${path}`, earlier);
+      sizes[path] = Math.min(earlier, stat.size);
+      return true;
+    };
+    const admitsAll = (directory: string) => {
+      for (const { name } of entriesSync(`${this.#staging}/${directory}`)) {
+        const path = `${directory}/${name}`;
+        const stat = lstatSync(`${this.#staging}/${path}`);
+        if (isStray(name, stat) || !admit(path, stat)) return false;
+      }
+      return true;
+    };
     const mirror = (directory: string) => {
       this.#makeDirectory(directory);
       for (const path of this.#entries(this.#staging, directory)) {
         if (path === "pg_wal" || path === controlFile) continue;
-        if (omitted?.has(Number(databasePath.exec(path)?.[1]))) continue;
+        const database = databasePath.exec(path)?.[1];
+        if (omitted?.has(Number(database))) continue;
         const original = `${this.#staging}/${path}`;
         const stat = lstatSync(original);
-        if (stat.isSymbolicLink() ? isDirectory(original) : stat.isDirectory()) mirror(path);
-        // Leave out a file that is not ordinary. pg_rewind fetches a whole file if it is missing here.
-        else if (isOrdinary(stat)) {
-          const size = Math.min(stat.size, earlierSizes[path] ?? stat.size);
-          if (size < stat.size) truncateSync(original, size);
-          sizes[path] = size;
-          linkOrCopy(original, `${this.path}/${path}`);
-        }
+        if (database !== undefined && stat.isDirectory() && admitsAll(path)) this.#borrowable.push(path);
+        else if (stat.isSymbolicLink() ? isDirectory(original) : stat.isDirectory()) mirror(path);
+        else if (admit(path, stat)) linkOrCopy(original, `${this.path}/${path}`);
       }
     };
     mirror(".");
     this.#mirrorWal(target, sharedTimeline);
     return sizes;
+  }
+
+  /**
+   * Moves the databases into the shadow. Call this only in the phase `rewind`, and `giveBack` before leaving it. In that
+   * phase, a database that is missing from the staged directory is at worst fetched whole.
+   */
+  borrow(): void {
+    for (const path of this.#borrowable) {
+      const [staged, shadowed] = [join(this.#staging, path), join(this.path, path)];
+      if (renameIfPossible(staged, shadowed)) continue;
+      this.#makeDirectory(path);
+      for (const { name } of entriesSync(staged)) linkOrCopy(`${staged}/${name}`, `${shadowed}/${name}`);
+    }
+    this.#syncParents(this.#borrowable);
+  }
+
+  /** Moves each database that only the shadow has into the staged directory, and returns their paths. Can be repeated after a crash. */
+  giveBack(): string[] {
+    const within = (directory: string) =>
+      [this.path, this.#staging].every((root) => isDirectory(join(root, directory)))
+        ? this.#entries(this.path, directory)
+        : [];
+    const versions = within("pg_tblspc").filter(isTablespace).flatMap(within);
+    const moved: string[] = [];
+    for (const path of ["base", ...versions].flatMap(within)) {
+      const [staged, shadowed] = [join(this.#staging, path), join(this.path, path)];
+      if (!databasePath.test(path) || isThere(staged) || isLink(shadowed)) continue;
+      // A database that pg_rewind has created may stay, because `apply` copies it.
+      if (this.#borrowable.includes(path)) renameSync(shadowed, staged);
+      else if (!renameIfPossible(shadowed, staged)) continue;
+      moved.push(path);
+    }
+    this.#syncParents(moved);
+    return moved;
+  }
+
+  /** Gives the databases back after a complete rewind. Links take their places, so that `apply` keeps them. */
+  complete(): void {
+    const moved = this.giveBack();
+    for (const path of moved) symlinkSync(join(this.#staging, path), join(this.path, path));
+    this.#syncParents(moved);
+  }
+
+  #syncParents(paths: readonly string[]): void {
+    for (const parent of new Set(paths.map((path) => dirname(path))))
+      for (const root of [this.path, this.#staging]) fsyncDirectory(join(root, parent));
   }
 
   #mirrorWal(target: Lineage, sharedTimeline: number): void {
@@ -208,6 +280,17 @@ function isLinkedRelation(path: string, shadowed: string): boolean {
   if (!relationPath.test(path)) return false;
   const stat = lstatSync(shadowed);
   return stat.isFile() && stat.nlink === 2;
+}
+
+/** Returns false if the directory is a volume of its own, or its new place is on another. */
+function renameIfPossible(from: string, to: string): boolean {
+  try {
+    renameSync(from, to);
+    return true;
+  } catch (error) {
+    if (!["EXDEV", "EBUSY", "EACCES"].includes(errorCode(error) ?? "")) throw error;
+    return false;
+  }
 }
 
 /** Copies only if the file is on another volume, belongs to another user, or the file system has no hard links. */

@@ -2,7 +2,7 @@
 // @postgres 13 18 19
 // @long
 import assert from "node:assert/strict";
-import { existsSync, lstatSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, lstatSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
@@ -393,6 +393,37 @@ describe("a killed prepare", () => {
     await startsAndStreams(a, b);
   });
 
+  it("keeps its tables' files when it repeats a rewind, but fetches again those that the killed run has created", async () => {
+    for (const table of ["untouched", "dropped"])
+      await b.query(`CREATE TABLE ${table} AS SELECT generate_series(1, 1000) AS n`);
+    const [untouched, dropped] = [await fileOf(b, "untouched"), await fileOf(b, "dropped")];
+    await b.query("VACUUM FREEZE untouched, dropped");
+    await b.query("CHECKPOINT");
+    await caughtUp(b, a);
+    await a.stop();
+    await b.query("DROP TABLE dropped");
+    await b.stop();
+    await a.start();
+    await a.promote();
+    await b.ask(a);
+    const { ino, mtimeMs } = statSync(join(b.pgdata, untouched));
+    assert.equal((await b.prepare({ killAt: "rewound" })).status, null);
+    // A power failure can leave a file at its full size, but without its contents.
+    const fetched = join(b.pgdata, "pg_replica", "staging.rewind", dropped);
+    writeFileSync(fetched, Buffer.alloc(statSync(fetched).size));
+    const result = await b.prepare();
+    assert.equal(result.action, "rewound", result.text);
+    const after = statSync(join(b.pgdata, untouched));
+    assert.deepEqual([after.ino, after.mtimeMs], [ino, mtimeMs]);
+    await startsAndStreams(b, a);
+    assert.equal(await b.value("SELECT count(*)::int FROM dropped"), 1000);
+    // Make b the primary again.
+    await diverge(a, b, "back");
+    await a.ask(b);
+    assert.equal((await a.prepare()).action, "rewound");
+    await startsAndStreams(a, b);
+  });
+
   it("finishes a full copy that is killed after each of its steps", async () => {
     await a.stop();
     await a.ask(b, { method: "rebuild" });
@@ -423,6 +454,10 @@ describe("a killed prepare", () => {
     assert.ok(kills > 0, "no run was killed");
   });
 });
+
+async function fileOf(server: RejoinServer, table: string): Promise<string> {
+  return String(await server.value(`SELECT pg_relation_filepath('${table}')`));
+}
 
 const allSteps = [
   "phase:recover",
