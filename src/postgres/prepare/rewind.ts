@@ -178,12 +178,7 @@ async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<RewindResult> {
   const problem = discarded && (await checkWal(rejoin, plan, wal, discarded));
   if (problem !== null) return unable(problem);
   const earlier = rejoin.isIntact() ? null : readRewindRecord(rejoin.stateDir);
-  const sizes = rejoin.shadow.create(
-    plan.target,
-    plan.sharedTimeline,
-    earlier?.sizes ?? null,
-    discarded?.copiedDatabases,
-  );
+  const sizes = rejoin.shadow.create(plan.target, plan.sharedTimeline, earlier?.sizes ?? null, discarded);
   wal.addToShadow("common");
   const relay = await openRelay(rejoin, source);
   let changed: boolean;

@@ -78,14 +78,15 @@ export class Shadow {
    * Creates the shadow, except for the databases that `borrow` adds.
    * @param earlierSizes the result of this call before an interrupted rewind. Data appended or created since is left out,
    *   because it may be incomplete and pg_rewind would not fetch it again. Every other block that was written is fetched again.
-   * @param omitted the databases that pg_rewind is to fetch whole
+   * @param discarded the node's WAL past the divergence, with the databases that pg_rewind is to fetch whole. If there is
+   *   none, nothing is borrowed, because pg_rewind may then keep the data as it is and would not restore a lost database.
    * @returns the size of each data file
    */
   create(
     target: Lineage,
     sharedTimeline: number,
     earlierSizes: FileSizes | null,
-    omitted?: ReadonlySet<number>,
+    discarded: { readonly copiedDatabases: ReadonlySet<number> } | null,
   ): FileSizes {
     this.#removeLinks();
     this.#borrowable = [];
@@ -111,10 +112,11 @@ export class Shadow {
       for (const path of this.#entries(this.#staging, directory)) {
         if (path === "pg_wal" || path === controlFile) continue;
         const database = databasePath.exec(path)?.[1];
-        if (omitted?.has(Number(database))) continue;
+        if (discarded?.copiedDatabases.has(Number(database))) continue;
         const original = `${this.#staging}/${path}`;
         const stat = lstatSync(original);
-        if (database !== undefined && stat.isDirectory() && admitsAll(path)) this.#borrowable.push(path);
+        const mayBorrow = discarded !== null && database !== undefined && stat.isDirectory();
+        if (mayBorrow && admitsAll(path)) this.#borrowable.push(path);
         else if (stat.isSymbolicLink() ? isDirectory(original) : stat.isDirectory()) mirror(path);
         else if (admit(path, stat)) linkOrCopy(original, `${this.path}/${path}`);
       }

@@ -169,7 +169,7 @@ it("repeats an interrupted rewind, and fetches again what a power failure may ha
   await swapRoles();
   const shortSize = statSync(join(standby.pgdata, file)).size;
   assert.equal((await standby.prepare({ killAt: "rewound" })).status, null);
-  const staged = join(standby.stateDir, "staging", file);
+  const staged = join(standby.stateDir, "staging.rewind", file);
   const fullSize = statSync(staged).size;
   assert.ok(fullSize > shortSize);
   for (const size of [shortSize, fullSize]) truncateSync(staged, size);

@@ -246,6 +246,8 @@ describe("a standby that is behind the switch point", () => {
     await standby.stop();
     await newTimeline(primary);
     await standby.ask(primary);
+    // Nothing would restore a database that was lost with the shadow directory.
+    await loseShadow(standby);
     const result = await standby.prepare();
     assert.equal(result.action, "unchanged", result.text);
     assert.equal(readRejoinNote(standby.stateDir)?.ending, "unchanged", "the agent is told");
@@ -417,9 +419,10 @@ describe("a killed prepare", () => {
     assert.deepEqual([after.ino, after.mtimeMs], [ino, mtimeMs]);
     await startsAndStreams(b, a);
     assert.equal(await b.value("SELECT count(*)::int FROM dropped"), 1000);
-    // Make b the primary again.
+    // Make b the primary again. The databases that are lost with the shadow directory are fetched whole.
     await diverge(a, b, "back");
     await a.ask(b);
+    await loseShadow(a);
     assert.equal((await a.prepare()).action, "rewound");
     await startsAndStreams(a, b);
   });
@@ -454,6 +457,11 @@ describe("a killed prepare", () => {
     assert.ok(kills > 0, "no run was killed");
   });
 });
+
+async function loseShadow(server: RejoinServer): Promise<void> {
+  assert.equal((await server.prepare({ killAt: "rewound" })).status, null);
+  rmSync(join(server.pgdata, "pg_replica", "staging.rewind"), { recursive: true });
+}
 
 async function fileOf(server: RejoinServer, table: string): Promise<string> {
   return String(await server.value(`SELECT pg_relation_filepath('${table}')`));
