@@ -37,21 +37,34 @@ export async function removeTree(path: string, _ground: Ground): Promise<void> {
     const removeFiles = async () => {
       for await (const found of below) if (!found.entry.isDirectory()) await unlink(found.path).catch(unlessMissing);
     };
-    await Promise.all(Array.from({ length: concurrency }, removeFiles));
+    await Promise.all(Array.from({ length: concurrency }, removeFiles)).catch(unlessUnreadable);
   }
   await rm(path, { recursive: true, force: true });
 }
 
 /** @param maxRetries for a directory in which a process that has just been killed may still create files */
 export function removeTreeSync(path: string, _ground: Ground, { maxRetries = 0 } = {}): void {
-  for (const found of lstatSync(path, { throwIfNoEntry: false })?.isDirectory() ? walkSync(path) : []) {
+  try {
+    if (lstatSync(path, { throwIfNoEntry: false })?.isDirectory()) removeFilesSync(path);
+  } catch (error) {
+    unlessUnreadable(error);
+  }
+  rmSync(path, { recursive: true, force: true, maxRetries });
+}
+
+function removeFilesSync(directory: string): void {
+  for (const found of walkSync(directory)) {
     try {
       if (!found.entry.isDirectory()) unlinkSync(found.path);
     } catch (error) {
       unlessMissing(error);
     }
   }
-  rmSync(path, { recursive: true, force: true, maxRetries });
+}
+
+/** Leaves an unreadable directory, such as root's lost+found, to Node.js, which can remove it if it is empty. */
+function unlessUnreadable(error: unknown): void {
+  if ((error as NodeJS.ErrnoException).syscall !== "opendir") throw error;
 }
 
 function unlessMissing(error: unknown): undefined {

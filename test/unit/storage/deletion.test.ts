@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, mkdtempSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -46,6 +46,23 @@ for (const remove of [removeTree, removeTreeSync]) {
     mkdirSync(odd("/\xff"));
     for (const path of ["/\xff/1259", "/1/\xfe"]) writeFileSync(odd(path), "");
     await remove(data, "own");
+    assert.deepEqual(left(), other);
+  });
+}
+
+// From Node.js 23 on, rmSync fails on such a directory.
+for (const remove of Number.parseInt(process.versions.node, 10) < 23 ? [removeTree, removeTreeSync] : [removeTree]) {
+  test(`${remove.name} removes an empty directory that it may not read`, async (t) => {
+    const { data, left } = tree(t, { "1259": 0o600 });
+    mkdirSync(join(data, "lost+found"), { mode: 0 });
+    for (const path of [data, dirname(data)]) chmodSync(path, 0o777);
+    const isRoot = process.geteuid?.() === 0;
+    if (isRoot) process.seteuid?.(65534);
+    try {
+      await remove(data, "own");
+    } finally {
+      if (isRoot) process.seteuid?.(0);
+    }
     assert.deepEqual(left(), other);
   });
 }
