@@ -49,7 +49,28 @@ const inheritedListHandedOver: Scenario = {
   },
 };
 
-export const adoption: readonly Scenario[] = [inheritedListOutlastsCrash, inheritedListHandedOver];
+const inheritedRulesFollowOtherChange: Scenario = {
+  name: "inherited-rules-follow-other-change",
+  text: "The rules of an inherited list are added to a configuration that was changed first, but only once.",
+  nodes: 1,
+  knobs: { ...adopted, inheritedAcks: 2 },
+  async run(script) {
+    const document = () => script.state.config?.document;
+    const agent = () => script.cluster.processes[1]?.agent.components;
+    await script.until("a cluster", () => agent()?.driver.state.clusterId);
+    script.agent(1).command("configChange", { patch: { name: "shop" } });
+    await script.until("both changes", () => document()?.name === "shop" && document()?.quorum?.acks === 2);
+    script.agent(1).command("configChange", { patch: { quorum: null } });
+    await script.sleep(5000);
+    script.expect(document()?.quorum === undefined, "the rules to stay removed");
+  },
+};
+
+export const adoption: readonly Scenario[] = [
+  inheritedListOutlastsCrash,
+  inheritedListHandedOver,
+  inheritedRulesFollowOtherChange,
+];
 
 /** Adds a node, and waits until it votes. */
 async function add(script: Script, kind: Member["kind"]): Promise<number> {

@@ -105,9 +105,9 @@ export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
     ...given,
     ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
   };
-  // An inherited list begins the cluster's configuration, so no feature may have done that.
-  const { quorum, rotates, takesBackups } = clusterKnobs;
-  const mayInherit = given === undefined && quorum && sites === null && swaps === null && !rotates && !takesBackups;
+  // Sites bring quorum rules of their own. The models of swaps and rotations have no adopted node.
+  const { quorum, rotates } = clusterKnobs;
+  const mayInherit = given === undefined && quorum && sites === null && swaps === null && !rotates;
   const inheritedAcks = mayInherit ? drawInheritedAcks(seed, knobs.nodes - clusterKnobs.witnesses - 1) : 0;
   if (inheritedAcks === 0) return { knobs, clusterKnobs };
   return { knobs, clusterKnobs: { ...clusterKnobs, ...underQuorumRules, adoptsFirstNode: true, inheritedAcks } };

@@ -3,6 +3,7 @@
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { declaredSettings } from "../../control/config/parameters.js";
 import { protocolChange, protocols } from "../../control/consensus/protocol.js";
+import { mayEverHaveHad } from "../../control/config/revisions.js";
 import { parseInheritedList } from "../../control/durability/inherited-list.js";
 import { modeDisagreement, objectorsOf, wantedMode } from "../../control/durability/mode.js";
 import { isDelayedStandby } from "../../control/membership/delay.js";
@@ -123,17 +124,18 @@ export class MemberKeeper {
   }
 
   /**
-   * Begins an adopted cluster's configuration with the quorum rules that its list of synchronous standbys implied. PostgreSQL
-   * never lets such a primary commit alone.
+   * Gives an adopted cluster the quorum rules that its list of synchronous standbys implied. PostgreSQL never lets such a primary
+   * commit alone. Another change of the configuration can come first, but rules that an operator has removed must not return.
    */
   #keepInheritedRules(): void {
     const { driver, selfId, serverStatus } = this.#options;
     const { clusterId, config } = driver.state;
-    if (selfId !== founderId || clusterId === "" || config !== undefined) return;
+    if (selfId !== founderId || clusterId === "" || mayEverHaveHad(config, ({ quorum }) => quorum)) return;
     const acks = parseInheritedList(serverStatus?.observation?.synchronousStandbyNames ?? "")?.acks;
     if (acks === undefined) return;
-    const document = { quorum: { ...(acks > 1 && { acks }), strict: true } };
-    this.#submit({ type: "configure", base: 0, document, summary: "quorum rules from synchronous_standby_names" });
+    const document = { ...config?.document, quorum: { ...(acks > 1 && { acks }), strict: true } };
+    const summary = "quorum rules from synchronous_standby_names";
+    this.#submit({ type: "configure", base: config?.version ?? 0, document, summary });
   }
 
   /** Proposes only a changed value, so that nodes with the old setting do not undo it at the next failover. */

@@ -1,6 +1,12 @@
 /** Applies the `configure` command to the replicated state. */
 
-import { type ClusterConfig, type ConfigRevision, documentBytes, sameDocument } from "../state/config.js";
+import {
+  type ClusterConfig,
+  type ConfigDocument,
+  type ConfigRevision,
+  documentBytes,
+  sameDocument,
+} from "../state/config.js";
 import type { ControlState } from "../state/control-state.js";
 import { type Applied, accept, type CommandOf, note, type Place, refuse } from "../state/outcome.js";
 
@@ -30,9 +36,17 @@ export function revisionsOf(config: ClusterConfig | undefined): ConfigRevision[]
 
 /** True once any version has had parameters or rules. A name or a slot alone leaves the nodes' files untouched. */
 export function managesFiles(config: ClusterConfig | undefined): boolean {
+  return mayEverHaveHad(config, ({ postgresql, nodes }) => postgresql ?? nodes);
+}
+
+/** True if any version has this part, or if some versions are no longer kept. */
+export function mayEverHaveHad(
+  config: ClusterConfig | undefined,
+  part: (document: ConfigDocument) => unknown,
+): boolean {
   const revisions = revisionsOf(config);
   const mayBeForgotten = revisions.length < (config?.version ?? 0);
-  return mayBeForgotten || revisions.some(({ document }) => (document.postgresql ?? document.nodes) !== undefined);
+  return mayBeForgotten || revisions.some(({ document }) => part(document) !== undefined);
 }
 
 function newest(revisions: readonly ConfigRevision[]): ConfigRevision[] {
