@@ -206,7 +206,7 @@ export class SlotCopier {
     const origins = new Map([...this.#origins].filter(([name]) => slotNamed(listing.slots, name) !== undefined));
     for (const { name } of slots) {
       const present = slotNamed(listing.slots, name);
-      if (present === undefined || this.#belongsToCluster(present)) origins.set(name, "copy");
+      if (present !== undefined && this.#belongsToCluster(present)) origins.set(name, "copy");
     }
     await this.#local.saveOrigins(origins);
   }
@@ -228,9 +228,10 @@ export class SlotCopier {
   /** False for a slot that a user or PostgreSQL maintains on this standby. */
   #belongsToCluster({ name, logical, restartLsn, isNative }: LocalSlot): boolean {
     if (isNative) return false;
+    if (this.#origins.has(name)) return true;
     // Treat every logical slot as the cluster's before version 16, which does not notice when replay removes its
-    // catalog rows.
-    if (this.#origins.has(name) || (logical !== undefined && !this.#listing.decodesOnStandby)) return true;
+    // catalog rows. From then on it can have a consumer, which would miss changes if a copy replaced the slot.
+    if (logical !== undefined) return !this.#listing.decodesOnStandby;
     const isDeclared = Object.hasOwn(this.#local.context.state().config?.document.slots ?? {}, name);
     return slotNamed(this.#record.slots, name) !== undefined && (isDeclared || restartLsn === null);
   }
@@ -255,6 +256,8 @@ export class SlotCopier {
   async #write(slot: RecordedSlot, { listing, present, snapshot }: SlotCopyFacts): Promise<Obstacle | null> {
     // Leave an active copy alone. Its consumer is reading from this standby, and advances it.
     if (present?.isActive) return null;
+    // Claim the name only now. While there is no copy, a user can create a slot of that name.
+    if (present === undefined) await this.#local.saveOrigins((await this.#local.origins()).set(slot.name, "copy"));
     const restartLsn = slot.restartLsn && earlierLsn(slot.restartLsn, listing.lsn);
     const logical = slot.logical && { ...slot.logical, snapshot: snapshot ?? slot.logical.snapshot };
     return refused(await this.#local.write(listing, { ...slot, restartLsn, ...(logical && { logical }) }));

@@ -38,6 +38,7 @@ import { CliError } from "../errors.js";
 import { confirm, type Terminal } from "../output/terminal.js";
 import { carriedFromCommandLine, checkDormantRules } from "./adopt-access.js";
 import { checkAdvertisedRole, socketDsn } from "./adopt-role.js";
+import { findSlotCopies, noteSlotCopies } from "./adopt-slots.js";
 import { describeInheritedList, findInheritedList, listSetting, writeInheritedList } from "./adopt-sync.js";
 import { describeSecret, makeSecret } from "./cluster-secret.js";
 import { deleteStateOfFormerMember, type StatePlace, stateDirectories } from "./delete-state.js";
@@ -101,7 +102,10 @@ export async function adoptStandby(
   }
   const planned = await planAdoption(flags, bindir, false, terminal);
   const settings = { ...planned.settings, "pg_replica.failover_timeout_ms": String(cluster.leaseMs) };
-  return carryOut(flags, { ...planned, settings }, await formerState(flags), terminal);
+  const copies = findSlotCopies(statePlace(flags));
+  const isAdopted = await carryOut(flags, { ...planned, settings }, await formerState(flags), terminal);
+  if (isAdopted) await noteSlotCopies(stateDirectory(flags), copies);
+  return isAdopted;
 }
 
 /**

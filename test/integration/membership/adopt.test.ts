@@ -18,7 +18,7 @@ import { join } from "node:path";
 import { after, type TestContext, test } from "node:test";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { createCluster } from "../../harness/cluster.js";
-import { own, runTool } from "../../harness/installation.js";
+import { major, own, runTool } from "../../harness/installation.js";
 import { failoverTimeoutMs } from "../../harness/scenario.js";
 import { findPlace, Server } from "../../harness/server.js";
 import { waitFor, waitForText } from "../../harness/wait.js";
@@ -319,6 +319,37 @@ test("slots, subscriptions, prepared transactions, the archive and three copies 
   await cluster.waitForPrimary(["b"]);
   await expectBelongings(on("b"));
   assert.equal(await on("b")("SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'of_standby'"), ownSlot);
+});
+
+test("Patroni's copy of a slot follows the primary, and a standby's own slot stays", {
+  skip: major < 16,
+}, async (t) => {
+  const cluster = await synchronousServers(t, ["a", "b"], "");
+  const names = ["own", "permanent"];
+  const create = `SELECT count(pg_create_logical_replication_slot(unnest, 'test_decoding')) FROM unnest('{${names}}'::name[])`;
+  const creation = value(cluster, "b", create);
+  await waitFor("the standby's slots", async () => {
+    await value(cluster, "a", "SELECT pg_log_standby_snapshot()");
+    return (await value(cluster, "b", "SELECT count(confirmed_flush_lsn) FROM pg_replication_slots")) === "2";
+  });
+  await Promise.all([creation, value(cluster, "a", create)]);
+  const position = (name: string) => `SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = '${name}'`;
+  const unread = await value(cluster, "b", position("own"));
+  const slot = { type: "logical", database: "postgres", plugin: "test_decoding" };
+  writeFileSync(join(cluster.node("b").pgdata, "patroni.dynamic.json"), JSON.stringify({ slots: { permanent: slot } }));
+
+  await adopt(cluster, "a");
+  const socket = ["--socket", cluster.node("a").socketPath];
+  const declarations = names.flatMap((name) =>
+    Object.entries(slot).map(([key, text]) => `slots.${name}.${key}=${text}`),
+  );
+  await cluster.run(["config", "set", ...declarations, "--yes", ...socket]);
+  await adopt(cluster, "b");
+  await cluster.waitForHealthy();
+  await waitForValue(cluster, "b", position("permanent"), await value(cluster, "a", position("permanent")));
+  const doctor = async () => (await pgReplica(cluster, "doctor", ...socket)).text;
+  await waitFor("the report", async () => /slot "own": this node has its own slot/.test(await doctor()), 60_000);
+  assert.equal(await value(cluster, "b", position("own")), unread);
 });
 
 test("an adopted primary whose synchronous standby is gone waits, until the operator leaves quorum mode", async (t) => {

@@ -143,6 +143,31 @@ for (const [what, position, isDeclared, expected] of [
   });
 }
 
+test("a standby's own logical slot is not replaced by the copy of a declared slot", async () => {
+  const model = await withSlot((one) => {
+    onVersion16(one);
+    one.b.put(logicalSlot("cdc", 50));
+    const slots = { cdc: { type: "logical", database: "app", plugin: "pgoutput" } } as const;
+    one.cluster.apply({ type: "configure", base: 0, document: { slots }, summary: "" });
+  });
+  await model.synchronize();
+  assert.equal(model.b.slots.get("cdc")?.catalogXmin, 50);
+  assert.match(model.b.retention.findings[0]?.problem ?? "", /has its own slot of that name/);
+});
+
+test("a slot that a user creates on a standby while that cannot have the copy is not taken for the copy", async () => {
+  const model = await withSlot((one) => {
+    onVersion16(one);
+    Object.assign(one.b, { listing: { ...one.b.listing, removedLsn: lsn(1_000_000) } });
+  });
+  assert.deepEqual(model.b.userSlots, []);
+  onVersion16(model);
+  model.b.put(logicalSlot("cdc", 50));
+  await model.synchronize();
+  assert.equal(model.b.slots.get("cdc")?.catalogXmin, 50);
+  assert.match(model.b.retention.findings[0]?.problem ?? "", /has its own slot of that name/);
+});
+
 test("a promotion does not overwrite a slot that a user created on the standby", async () => {
   const model = await withSlot((one) => {
     onVersion16(one);
