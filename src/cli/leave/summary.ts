@@ -7,6 +7,7 @@ import { bracketed } from "../../control/diagnosis/view.js";
 import { lostWithState } from "../../postgres/prepare/consent.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { stateDirectories } from "../node/delete-state.js";
+import { readSavedConfig } from "../patroni/saved-config.js";
 import type { LocalNode } from "../setup/local-node.js";
 import { formatRows, nextLine } from "../setup/summary.js";
 import type { PlainServer } from "./departure.js";
@@ -38,6 +39,10 @@ export function describeDeparture(
     Service: server && describeService(server),
     Configuration: server && `${server.configFile}; parameters and access rules keep their effect`,
     Environment: server && node.service && describeVariables(server),
+    Patroni:
+      role === "primary" &&
+      readSavedConfig(node.pgdata) !== null &&
+      'if you return to it, it cannot fail over until you reset its pre_promote; see "Going back" in docs/setup/migration.md',
     Replication: {
       primary: "commits wait for none of the former members; pg_replica's slots are dropped, and yours stay",
       standby: `${source}, asynchronously; pg_replica's slots and the copies of the primary's are dropped`,

@@ -9,12 +9,14 @@ export interface KnownMember {
   readonly isPrimary: boolean;
 }
 
+export const giveUpHint = 'To give up the move, see "Going back" in docs/setup/migration.md.';
+
 /** A member reads the pause in its next cycle, which takes `loop_wait`. @throws CliError */
 export async function pausePatroni(api: ApiAccess, members: readonly KnownMember[], timeoutMs: number): Promise<void> {
   if ((await ask(api, "/patroni")).pause !== true) await patchConfig(api, { pause: true });
   const wait = await waitUntil(timeoutMs, 250, async () => (await whyNotPaused(api, members)) ?? true);
   if (wait.kind === "met") return;
-  const hint = 'Run this command again, or give up the move with "patronictl resume".';
+  const hint = `Run this command again. ${giveUpHint}`;
   throw new CliError("not-paused", `could not pause Patroni: ${wait.why}`, hint, exitCodes.failed);
 }
 

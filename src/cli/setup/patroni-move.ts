@@ -22,6 +22,7 @@ import { waitUntil } from "../client/wait-until.js";
 import { CliError } from "../errors.js";
 import { printable } from "../output/formats.js";
 import { shellCommand } from "../output/shell.js";
+import { giveUpHint } from "../patroni/pause.js";
 import { type Takeover, twoPrimariesHint } from "../patroni/takeover.js";
 import type { Run } from "./existing-node.js";
 import type { SetupFlags } from "./flags.js";
@@ -131,6 +132,8 @@ export async function takeOver(run: Run, takeover: Takeover): Promise<Plan> {
   const paused = { ...plan, patroni: { ...takeover, isPaused: true } };
   if (!takeover.isPaused) {
     terminal.note("pausing Patroni");
+    // Said beforehand, because the command can be killed.
+    if (isPrimary) terminal.note(`From now on Patroni cannot fail over, even after "patronictl resume". ${giveUpHint}`);
     await perform("pause");
     if (!isPrimary) await perform("announce");
     savePlan(paused);

@@ -16,7 +16,7 @@ import { listSetting, writeInheritedList } from "../node/adopt-sync.js";
 import { serverMajor, walSegmentBytes } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
 import { ownPatch, quorumPatch } from "../patroni/patches.js";
-import { pausePatroni, vetoPromotions, whyNotPaused } from "../patroni/pause.js";
+import { giveUpHint, pausePatroni, vetoPromotions, whyNotPaused } from "../patroni/pause.js";
 import { querySuperuser } from "../patroni/server-facts.js";
 import { requireTurn } from "../patroni/survey.js";
 import { memberSlot, type Takeover } from "../patroni/takeover.js";
@@ -30,8 +30,6 @@ export interface MoveStep {
   readonly takeover: Takeover;
   readonly timeoutMs: number;
 }
-
-export const giveUpHint = 'To give up the move, see "Going back" in docs/setup/migration.md.';
 
 export async function performMoveStep(step: MoveStep, terminal: Terminal): Promise<void> {
   const { phase, plan, takeover, timeoutMs } = step;

@@ -165,7 +165,8 @@ withMachines("setup --from-patroni", () => {
       page.block("rm -r");
       const [unset, leave] = page.block("leave").split("\n");
       await a.run(`${unset} --yes`);
-      for (const machine of [d, c, b, a]) await machine.run(`${leave} --yes`);
+      for (const machine of [d, c, b]) await machine.run(`${leave} --yes`);
+      assert.match(await a.run(`${leave} --yes`), /cannot fail over until you reset its pre_promote/);
       // The next move has only the standby that is tagged nosync to stand in.
       await d.run(`pg_ctlcluster ${major} pg_replica stop`);
       const directory = `/etc/postgresql/${major}/pg_replica`;
@@ -187,7 +188,7 @@ withMachines("setup --from-patroni", () => {
       );
       const move = "pg_replica setup --from-patroni --yes";
       // The first attempt is given up after it has changed the server's files.
-      await a.run(killedAt(move, "stopping Patroni"));
+      assert.match(await a.run(killedAt(move, "stopping Patroni")), /From now on Patroni cannot fail over.*Going back/);
       await a.run("kill $(cat /run/patroni.pid) || true");
       await a.waitForCommand("! pgrep -f '^[^ ]*python3 .*/patroni '");
       const undo = page.block("rm -r").split("\n").slice(0, 2).join("\n");
@@ -251,6 +252,9 @@ withMachines("setup --from-patroni", () => {
       await c.run(`${patronictl} failover --candidate c --force > /dev/null 2>&1 < /dev/null &`);
       await c.waitForCommand("grep 'pre_promote script .* exited with 1' /var/log/patroni.log");
       await c.waitForCommand(`! ${patronictl} list | grep Leader`);
+      // A resumed Patroni has no leader to follow. The standby can move nevertheless.
+      await c.run(`${patronictl} resume --wait`);
+      await c.waitForRows("SELECT count(*) FROM pg_stat_wal_receiver", "0");
       assert.equal(await c.sql("SELECT pg_is_in_recovery()"), "t");
 
       await c.run(join);
