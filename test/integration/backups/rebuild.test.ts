@@ -17,9 +17,12 @@ import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
 import { cronSql, subscriptionSql } from "../../support/restores.js";
 
+const declaredSlots = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'cdc'";
+
 withMachines("setup --restore", () => {
   const shared = temporaryDirectory();
   const repository = `--repo ${shared}/repository --passphrase-file ${shared}/passphrase`;
+  const declaration = "slots.cdc.type=logical slots.cdc.database=postgres slots.cdc.plugin=pgoutput";
   const network = Network.create(["a", "b", "c", "d"]);
   const machines: Machine[] = [];
   after(() => {
@@ -47,6 +50,9 @@ withMachines("setup --restore", () => {
     await a.run(
       `echo sesame > ${shared}/passphrase; pg_replica config set work_mem=7MB pg_replica.on_role_change=true --yes`,
     );
+    await a.run(
+      `pg_replica config set wal_level=logical ${declaration} --yes; pg_replica restart --rolling --pending --yes`,
+    );
     await a.sql(`CREATE TABLE feed (id int);
       CREATE SUBSCRIPTION feed CONNECTION 'host=${shared} port=${publisher.port}' PUBLICATION feed`);
     await a.waitForRows("SELECT srsubstate FROM pg_subscription_rel", "r");
@@ -58,6 +64,7 @@ withMachines("setup --restore", () => {
     await a.run(`pg_replica backup setup ${repository} --yes`);
     await a.sql(`CREATE TABLE orders AS SELECT 42 AS id; CREATE VIEW own AS TABLE pg_replica.token;
       SELECT pg_create_restore_point('before the mistake')`);
+    await a.waitForRows(declaredSlots, "1");
     await a.sql("DELETE FROM orders");
     await publisher.query("INSERT INTO feed VALUES (2)");
     await a.waitForRows("SELECT count(*) FROM feed", "2");
@@ -110,7 +117,8 @@ withMachines("setup --restore", () => {
     const restore = `${undecided} --replace-original`;
     assert.match(await b.run(`${restore} --to '2020-01-01 00:00+00'`, { status: 2 }), /the oldest backup ended/);
     await b.run("test ! -e /etc/pg_replica");
-    const token = tokenIn(await b.run(`${restore} --to 'before the mistake'`));
+    const restored = await b.run(`${restore} --to 'before the mistake'`);
+    const token = tokenIn(restored);
     assert.equal(await b.sql(`${subscriptionSql}; SHOW pg_replica.on_role_change`), "false feed\ntrue");
     assert.equal(await b.sql("TABLE orders; SHOW work_mem; SELECT count(*) FROM own"), "42\n7MB\n1");
     assert.equal(await b.sql("SHOW lock_timeout; TABLE cron.job"), "77s\nt");
@@ -118,6 +126,10 @@ withMachines("setup --restore", () => {
     await b.waitForCommand("pg_replica backup list", /(full.*){2}/s);
     await b.waitForCommand("pg_replica doctor || true", /subscription "feed" is disabled/);
     assert.deepEqual([await b.sql("TABLE feed"), await slot()], ["1", position]);
+
+    assert.equal(await b.sql(declaredSlots), "0");
+    await b.run(`${/slot "cdc" is lost; .* run: (.*)/.exec(restored)?.[1] ?? assert.fail(restored)} --yes`);
+    await b.waitForRows(declaredSlots, "1");
 
     await c.run(`pg_replica setup --yes --join ${token} --from-repository`);
     assert.equal(await c.sql("TABLE orders"), "42");
