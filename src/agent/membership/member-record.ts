@@ -2,8 +2,8 @@
 
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { declaredSettings } from "../../control/config/parameters.js";
-import { protocolChange, protocols } from "../../control/consensus/protocol.js";
 import { mayEverHaveHad } from "../../control/config/revisions.js";
+import { protocolChange, protocols } from "../../control/consensus/protocol.js";
 import { parseInheritedList } from "../../control/durability/inherited-list.js";
 import { modeDisagreement, objectorsOf, wantedMode } from "../../control/durability/mode.js";
 import { isDelayedStandby } from "../../control/membership/delay.js";
