@@ -7,7 +7,7 @@ import { bracketed } from "../../control/diagnosis/view.js";
 import { lostWithState } from "../../postgres/prepare/consent.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { stateDirectories } from "../node/delete-state.js";
-import { readSavedConfig } from "../patroni/saved-config.js";
+import { readSavedConfig } from "../node/patroni-config.js";
 import type { LocalNode } from "../setup/local-node.js";
 import { formatRows, nextLine } from "../setup/summary.js";
 import type { PlainServer } from "./departure.js";

@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { formatOrigins, originsFile, parseOrigins } from "../../control/retention/origins.js";
 import { writeFileAtomically } from "../../storage/disk.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
-import { readSavedConfig } from "../patroni/saved-config.js";
 import type { StatePlace } from "./delete-state.js";
+import { readSavedConfig } from "./patroni-config.js";
 
 /** The copies that Patroni has made of its permanent logical slots, and those from an earlier membership. */
 export function findSlotCopies({ pgdata, stateDir }: StatePlace): string[] {
