@@ -12,7 +12,7 @@ import { isSameSubject, type Subject } from "../state/record.js";
 import { Interruption, Nodes, type NodesOptions } from "./nodes.js";
 import { decide } from "./rounds.js";
 import { type Choice, choose, type Selection } from "./selection.js";
-import { Table, TableScan } from "./table-scan.js";
+import { Table, TableScan, tablesPerRequest } from "./table-scan.js";
 import { type ReportedDifference, Tally } from "./tally.js";
 
 /** Something that was not compared, as in the JSON output. A null node, database or table means all of them. */
@@ -188,12 +188,14 @@ export class Comparison {
     const chosen = choose(relations, selection);
     for (const name of chosen.flatMap(({ namedBy }) => namedBy)) this.unknownTables.delete(name);
     this.#postponed = this.#hasSharedCatalogs ? [] : chosen.filter(({ relation }) => relation.isShared);
-    const tables = chosen
+    const waiting = chosen
       .filter(({ relation }) => takesShared || !relation.isShared)
-      .flatMap((choice) => this.#admit(database, choice, left) ?? []);
+      .filter((choice) => this.#admit(database, choice));
     let doneBytes = 0;
-    const totalBytes = tables.reduce((sum, { pages, bytesPerPage }) => sum + pages * bytesPerPage, 0);
-    for (const table of tables) this.#unfinished.add(table);
+    const totalBytes = waiting.reduce(
+      (sum, { relation }) => sum + Math.max(1, relation.pages) * relation.bytesPerPage,
+      0,
+    );
     const scan = new TableScan(this.#nodes, database, {
       onProgress: (bytes) => {
         doneBytes += bytes;
@@ -207,31 +209,48 @@ export class Comparison {
         await this.#finish(table.tally);
       },
     });
-    await scan.run(tables);
+    try {
+      // A tally takes several times the memory of a choice, so it is made only when its turn comes.
+      while (waiting.length > 0) await scan.run(this.#begin(database, waiting.splice(0, tablesPerRequest), left));
+    } finally {
+      // After an interruption, the rest are unfinished too.
+      this.#begin(database, waiting, left);
+    }
   }
 
-  /** Returns null for a relation that is not read, and lists it unless its table is listed. */
-  #admit(database: Database, { relation, table, namedBy, isExcluded }: Choice, left: readonly string[]): Table | null {
-    const subject = { database: relation.isShared ? null : database.name, table: table.qualifiedName };
+  /** @param left the standbys that do not take part */
+  #begin(database: Database, choices: readonly Choice[], left: readonly string[]): Table[] {
+    return choices.map((choice) => {
+      const { relation } = choice;
+      const part = relation === choice.table ? null : { name: relation.qualifiedName, isIndex: isIndex(choice) };
+      const table = new Table(relation, new Tally(subjectOf(database, choice), part, left));
+      this.#unfinished.add(table);
+      return table;
+    });
+  }
+
+  /** Returns false for a relation that is not read, and lists it unless its table is listed. */
+  #admit(database: Database, choice: Choice): boolean {
+    const { relation, table, namedBy, isExcluded } = choice;
+    const subject = subjectOf(database, choice);
     const own = { ...subject, table: relation.qualifiedName };
     const isTable = relation === table;
     if (isExcluded) {
-      if (!isTable && this.excluded.some((other) => isSameSubject(other, subject))) return null;
+      if (!isTable && this.excluded.some((other) => isSameSubject(other, subject))) return false;
       this.excluded.push(subject);
       this.#omit(null, own, excluded, true);
-      return null;
+      return false;
     }
-    if (relation.kind === "container" || (!isTable && reasons[table.kind] !== undefined)) return null;
-    const isIndex = !isTable && relation.kind !== "toast";
+    if (relation.kind === "container" || (!isTable && reasons[table.kind] !== undefined)) return false;
     const reason = reasons[relation.kind];
-    if (isIndex && relation.kind === "other-method") {
+    if (isIndex(choice) && relation.kind === "other-method") {
       this.#omit(null, own, checksumsOnly, true);
     } else if (reason !== undefined) {
       this.#omit(null, own, reason, namedBy.length === 0 || !isTable);
-      return null;
+      return false;
     }
     if (isTable && namedBy.length > 0) this.selected.push(subject);
-    return new Table(relation, new Tally(subject, isTable ? null : { name: relation.qualifiedName, isIndex }, left));
+    return true;
   }
 
   #standbysOf(tally: Tally): string[] {
@@ -268,4 +287,12 @@ export class Comparison {
   #omit(node: string | null, subject: Subject, reason: string, isExpected: boolean): void {
     this.omissions.push({ node, ...subject, reason, is_expected: isExpected });
   }
+}
+
+function subjectOf(database: Database, { relation, table }: Choice): Subject {
+  return { database: relation.isShared ? null : database.name, table: table.qualifiedName };
+}
+
+function isIndex({ relation, table }: Choice): boolean {
+  return relation !== table && relation.kind !== "toast";
 }

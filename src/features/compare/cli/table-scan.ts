@@ -13,7 +13,7 @@ import type { Tally } from "./tally.js";
 const statementBytes = 16 * 1024 * 1024;
 const requestBytes = 16 * statementBytes;
 /** Each request logs in, which costs as much as reading 200 small tables. */
-const tablesPerRequest = 2000;
+export const tablesPerRequest = 2000;
 const pagesPerDigest = 16;
 /** These two limit the size of requests and answers. */
 const digestsPerRequest = 2048;

@@ -6,6 +6,7 @@ import { adviceFor } from "../../../../src/features/compare/cli/advice.js";
 import { isCleared } from "../../../../src/features/compare/cli/clearing.js";
 import { Comparison, type ComparisonOptions } from "../../../../src/features/compare/cli/comparison.js";
 import { headlinesOf, reportOf } from "../../../../src/features/compare/cli/report.js";
+import { tablesPerRequest } from "../../../../src/features/compare/cli/table-scan.js";
 import {
   type Answer,
   method,
@@ -16,6 +17,7 @@ import {
   type RelationRead,
   type Reply,
   type Request,
+  relationsPerRequest,
 } from "../../../../src/features/compare/state/reads.js";
 import {
   changedRecord,
@@ -35,7 +37,7 @@ const orders: Subject = { database: "shop", table: "public.orders" };
 
 const indexOid = 10;
 
-/** Each database has at most one table, which has one index. Tests change the fields, at the start or in `onRequest`. */
+/** Each database has one table, which has one index. Tests change the fields, at the start or in `onRequest`. */
 class Server {
   rows: Rows | null = freshRows();
   /** The only page of the index. */
@@ -44,6 +46,8 @@ class Server {
   indexKind: Relation["kind"] = "index";
   /** The pages of the table that cannot be read. */
   torn: number[] = [];
+  /** The number of further tables, which have the same rows and no index. */
+  twins = 0;
   hasDatabase = true;
   /** All have the same contents. */
   databases = ["shop"];
@@ -95,7 +99,9 @@ class Server {
         };
       };
       const relations = [relation(9, "orders", "table", null), relation(indexOid, "orders_key", this.indexKind, 9)];
-      return { outcomes: [opened], relations: this.rows === null ? [] : relations };
+      for (let at = 1; at <= this.twins; at++) relations.push(relation(indexOid + at, `twin${at}`, "table", null));
+      const listed = relations.filter(({ oid }) => oid > request.afterOid).slice(0, relationsPerRequest);
+      return { outcomes: [opened], relations: this.rows === null ? [] : listed };
     }
     // Like a server that runs out of time, it answers for only one table.
     return { outcomes: request.tables.slice(0, 1).map((table) => this.#read(request.kind, table)) };
@@ -174,6 +180,7 @@ async function compare(
     advice: advice.join("\n"),
     commands,
     found,
+    unfinishedTables,
     suspects: [...suspects].sort(),
     clears,
     elapsedMs: nowMs,
@@ -393,6 +400,20 @@ test("commits that a failover discards are no difference", async () => {
     },
   );
   assert.deepEqual([result, equal_nodes, not_compared[0]?.reason], ["incomplete", [], "the primary has changed"]);
+});
+
+test("tables beyond the first request are compared, or are unfinished after an interruption", async () => {
+  const last = { database: "shop", table: `public.twin${tablesPerRequest}` };
+  const prepare = (servers: Servers) => {
+    for (const server of Object.values(servers)) Object.assign(server, { twins: tablesPerRequest, rows: new Map() });
+    servers.c.fail = ({ oid }) => (oid === indexOid + tablesPerRequest ? damaged() : null);
+  };
+  const whole = await compare(prepare);
+  assert.deepEqual([whole.found, whole.unfinishedTables], [[`c ${last.table} unreadable`], []]);
+  const { unfinishedTables } = await compare(prepare, ({ b }, _, { kind }) => {
+    if (kind === "digests") Object.assign(b, { isPrimary: true });
+  });
+  assert.deepEqual([unfinishedTables.length, unfinishedTables.at(-1)], [tablesPerRequest + 1, last]);
 });
 
 /** Gives each page a request of its own, in each of five databases. */
