@@ -1,7 +1,7 @@
 // @postgres 16
 // A repository on an S3 service, which rclone provides on the loopback address.
 import assert from "node:assert/strict";
-import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -165,21 +165,37 @@ scenario("archiving that hangs begins again when the settings change", async (cl
   await requireArchived(cluster, segments);
 });
 
-scenario("a restore ends before a segment that later ones have overtaken, and says so", async (cluster) => {
+scenario("a restore ends at a missing segment only if it is told to", async (cluster) => {
   await succeed(cluster, "a", "backup", "now");
-  const segments = await fillSegments(cluster, 12);
+  const sql = async (text: string) => (await psql(cluster, cluster.connectionString(), text)).out;
+  const segments = await fillSegments(cluster, 9);
+  await sql("CREATE TABLE marks AS SELECT 'before' AS mark");
+  segments.push(...(await fillSegments(cluster, 1)));
+  await sql("INSERT INTO marks VALUES ('after')");
+  segments.push(...(await fillSegments(cluster, 3)));
   await requireArchived(cluster, segments);
   const missing = segments.at(-3) ?? "";
   rmSync(stored(missing) ?? "");
+  // The restore would otherwise wait for the missing one.
+  const earlier = new Date(Date.now() - 600_000);
+  for (const name of segments.slice(-2)) utimesSync(stored(name) ?? "", earlier, earlier);
   // rclone keeps its listings.
   await store.service.stop();
   await store.service.start();
   assert.match(await succeed(cluster, "a", "backup", "list"), /Timeline \d can be restored from/);
   const copy = join(directory, "copy");
-  const { code, err } = await pgReplica(cluster, "a", "restore", "--into", copy, "--to", "latest", "--bindir", bindir);
-  await runTool(join(bindir, "pg_ctl"), ["-D", join(copy, "data"), "-m", "immediate", "stop"]).catch(() => undefined);
-  assert.equal(code, 0, err);
-  assert.match(err, new RegExp(`WAL segment ${missing} is not in the archive, although later ones are`));
+  const into = ["restore", "--into", copy, "--bindir", bindir, ...repository];
+  const refusal = await command(cluster, ...into, "--to", "latest");
+  assert.notEqual(refusal.code, 0);
+  const choice = /has a gap.*(--to \S+ --timeline \d+)/s.exec(refusal.err)?.[1] ?? assert.fail(refusal.err);
+  const { code, out, err } = await command(cluster, ...into, ...choice.split(" "));
+  try {
+    assert.equal(code, 0, err);
+    const dsn = `host=${copy} port=5432 dbname=postgres user=${/ -U (\S+)/.exec(out)?.[1]}`;
+    assert.equal((await psql(cluster, dsn, "SELECT string_agg(mark, ',') FROM marks")).out, "before");
+  } finally {
+    await runTool(join(bindir, "pg_ctl"), ["-D", join(copy, "data"), "-m", "immediate", "stop"]).catch(() => undefined);
+  }
   assert.deepEqual(
     runningPids()
       .map(titleOf)
@@ -187,4 +203,18 @@ scenario("a restore ends before a segment that later ones have overtaken, and sa
     [],
   );
   assert.equal(existsSync(join(copy, "data/pg_replica.recovery")), false);
+});
+
+scenario("the primary knows of a gap if a segment that it has just archived is missing", async (cluster) => {
+  await succeed(cluster, "a", "backup", "now");
+  const isRecoverable = async () => (await backupsOf(cluster, "a")).recoverable !== null;
+  await waitFor("the listed times", isRecoverable, 60_000, 250);
+  const segments = await fillSegments(cluster, 3);
+  await requireArchived(cluster, segments);
+  rmSync(stored(segments[1] ?? "") ?? "");
+  await store.service.stop();
+  await store.service.start();
+  // The primary reads the repository when it records a new configuration there.
+  await succeed(cluster, "a", "config", "set", "backup.verify_every=2d", "--yes");
+  await waitFor("the gap", async () => !(await isRecoverable()), 60_000, 250);
 });

@@ -52,8 +52,8 @@ export interface StoredDatabase {
   /** What the cluster has found. The archive's copy of that WAL may still be sound, so a restore is not refused. */
   readonly damagedWal?: readonly WalDamage[];
   readonly segments: ArchivedSegments;
-  /** True if several segments are archived at once, so that one can arrive before an earlier one. */
-  readonly isUnordered?: boolean;
+  /** Set if several segments are archived at once. Those from this one on may still be on their way. */
+  readonly unsentFrom?: number | undefined;
 }
 
 /** A timeline with its ancestors. */
@@ -162,12 +162,14 @@ export function reachOf(history: History, backup: BackupSet): Reach {
 }
 
 /**
- * For example, segments 7 to 10 are sent together, and a listing shows 7, 9 and 10. The archive then ends after 7, as it would
- * if they were sent in turn. That also holds if the primary is lost at that moment, and 8 never arrives.
+ * For example, segments 7 to 10 are sent together, and a listing shows 7, 9 and 10. What can be restored then ends after 7,
+ * as it would if they were sent in turn.
  */
 function isOvertaken(history: History, missing: number): boolean {
-  const { isUnordered, segments } = history.database;
-  if (!isUnordered || segments.has(history.timeline, missing + 1 + overtakingLimit.segments)) return false;
+  const { unsentFrom = Number.POSITIVE_INFINITY, segments } = history.database;
+  if (missing < unsentFrom || backupsOn(history).some(({ startLsn }) => segmentAt(history, startLsn) > missing))
+    return false;
+  if (segments.has(history.timeline, missing + 1 + overtakingLimit.segments)) return false;
   const times = segments.timesFrom(history.timeline, missing + 1);
   return Math.max(...times) - Math.min(...times) <= overtakingLimit.ms;
 }

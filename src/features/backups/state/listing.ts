@@ -34,7 +34,8 @@ export function isOffered(
 ): boolean {
   const last = segmentAt(history, archivedToLsn) - 1;
   const archivedAtMs = history.database.segments.archivedAt(timelineOfSegment(history, last), last);
-  if (archivedAtMs === undefined || reachOf(history, backup).isGap) return false;
+  const { segment, hasLaterWal, isGap } = reachOf(history, backup);
+  if (archivedAtMs === undefined || isGap || (hasLaterWal && segment === last + 1)) return false;
   const branch = branches.findLast(({ timeline }) => timeline === history.timeline);
   return atMs <= Math.max(archivedAtMs, backup.stoppedAtMs, nextSecond(branch?.startedAtMs ?? 0));
 }

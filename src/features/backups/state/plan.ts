@@ -3,8 +3,7 @@
  * which after an earlier restore silently gives the data of another branch.
  */
 
-import * as v from "valibot";
-import { compareLsn } from "../../../control/values/lsn.js";
+import { compareLsn, type Lsn } from "../../../control/values/lsn.js";
 import * as s from "../../../control/values/schema.js";
 import type { Millis } from "../../../raft/types.js";
 import {
@@ -20,7 +19,6 @@ import {
   segmentAt,
   segmentStart,
   timelineAt,
-  timelineOfSegment,
 } from "./contents.js";
 import { BackupError } from "./errors.js";
 import { describeTarget, type RestoreTarget, type Stop, stopSchema } from "./target.js";
@@ -35,8 +33,6 @@ export const restorePlanSchema = s.object({
   stop: stopSchema,
   /** The end of the WAL that recovery could reach when the plan was made. */
   archivedToLsn: s.name,
-  /** Set if the archive had segments beyond that position, although it lacked the next one. */
-  hasLaterWal: s.optional(v.literal(true)),
   major: s.integer(1),
   systemIdentifier: s.name,
   superuser: s.name,
@@ -54,6 +50,7 @@ export const earlierBackupHint =
 /**
  * @param chosen the history of the timeline that the operator named, if any
  * @param label the backup that the operator named, if any
+ * @param neededThrough "latest" may end at an overtaken segment after this one
  * @throws BackupError
  */
 export function choosePlan(
@@ -62,6 +59,7 @@ export function choosePlan(
   nowMs: Millis,
   chosen?: History,
   label?: string,
+  neededThrough = Number.POSITIVE_INFINITY,
 ): RestorePlan {
   if (stop.kind === "time" && stop.atMs > nowMs) throw unreachable(stop, "that time is in the future", "");
   const history = chosen ?? undisputed(historyFor(contents, stop));
@@ -75,14 +73,14 @@ export function choosePlan(
     if (oldest === undefined) throw unreachable(stop, `timeline ${history.timeline} has no backup`);
     throw unreachable(stop, `the oldest backup ended at ${formatTime(oldest.stoppedAtMs)} (${oldest.stopLsn})`);
   }
-  const end = requireWal(history, backup, stop);
-  return planFrom(history, backup, { stop, ...end, newestTimeline: contents.newestTimeline });
+  const archivedToLsn = requireWal(history, backup, stop, neededThrough);
+  return planFrom(history, backup, { stop, archivedToLsn, newestTimeline: contents.newestTimeline });
 }
 
 export function planFrom(
   { database, timeline }: History,
   backup: BackupSet,
-  rest: Pick<RestorePlan, "stop" | "archivedToLsn" | "hasLaterWal" | "newestTimeline">,
+  rest: Pick<RestorePlan, "stop" | "archivedToLsn" | "newestTimeline">,
 ): RestorePlan {
   const { major, systemIdentifier, superuser } = database;
   return { backup, timeline, major, systemIdentifier, superuser, ...rest };
@@ -102,7 +100,12 @@ function historyFor({ branches }: RepositoryContents, stop: Stop): Branch | unde
   }
   const reaching = branches.filter((branch) => {
     const backup = backupsOn(branch).findLast((backup) => precedes(backup, stop));
-    return backup !== undefined && reaches(branch, backup, segmentAt(branch, stop.lsn));
+    if (backup === undefined) return false;
+    const segment = segmentAt(branch, stop.lsn);
+    const mayBeginGap =
+      compareLsn(segmentStart(branch, segment), stop.lsn) === 0 &&
+      branch.database.segments.has(branch.timeline, segment + 1);
+    return reaches(branch, backup, mayBeginGap ? segment - 1 : segment);
   });
   const timelines = [...new Set(reaching.map((branch) => timelineAt(branch, stop.lsn)))];
   if (timelines.length <= 1) return reaching.at(-1) ?? branches.at(-1);
@@ -116,14 +119,10 @@ function precedes(backup: BackupSet, stop: Stop): boolean {
 }
 
 /** Returns the end of the usable WAL. Only recovery can tell whether a commit follows a time in the last segments. */
-function requireWal(
-  history: History,
-  backup: BackupSet,
-  stop: Stop,
-): Pick<RestorePlan, "archivedToLsn" | "hasLaterWal"> {
+function requireWal(history: History, backup: BackupSet, stop: Stop, neededThrough: number): Lsn {
   const { segment, archivedAtMs, hasLaterWal, isGap } = reachOf(history, backup);
   const end = segmentStart(history, segment);
-  const limit = `the archive ${isGap ? "has a gap" : "ends"} at ${end}`;
+  const limit = `the archive ${hasLaterWal ? "has a gap" : "ends"} at ${end}`;
   if (archivedAtMs === null || compareLsn(end, backup.stopLsn) < 0) {
     throw unreachable(stop, `${limit}, before the end of backup ${backup.label}`);
   }
@@ -135,10 +134,31 @@ function requireWal(
     stop.kind === "time"
       ? stop.atMs > archivedAtMs + clockToleranceMs
       : stop.kind === "lsn"
-        ? compareLsn(stop.lsn, end) >= 0
-        : isGap || (hasLaterWal && timelineOfSegment(history, segment) !== history.timeline);
-  if (isBeyond) throw unreachable(stop, `${limit}, which was archived at ${formatTime(archivedAtMs)}`);
-  return { archivedToLsn: end, ...(hasLaterWal && { hasLaterWal }) };
+        ? compareLsn(stop.lsn, end) >= (hasLaterWal ? 1 : 0)
+        : isGap || (hasLaterWal && segment <= neededThrough);
+  if (!isBeyond) return end;
+  const cause = `${limit}, which was archived at ${formatTime(archivedAtMs)}`;
+  if (!hasLaterWal) throw unreachable(stop, cause);
+  const hint = `To give up every commit after the gap, restore with --to ${end} --timeline ${history.timeline}.`;
+  const refusal = unreachable(stop, cause, hint);
+  if (isGap || stop.kind !== "latest") throw refusal;
+  const { segments } = history.database;
+  const sinceMs = Math.min(...segments.timesFrom(history.timeline, segment + 1));
+  throw new Overtaken(refusal, segment, segments.last(history.timeline) ?? segment, sinceMs);
+}
+
+/** A refusal because of a missing segment that may yet arrive. */
+export class Overtaken extends BackupError {
+  constructor(
+    { code, message, hint }: BackupError,
+    readonly missing: number,
+    /** The archive's last segment. */
+    readonly last: number,
+    /** When the first of the later ones arrived. */
+    readonly sinceMs: Millis,
+  ) {
+    super(code, message, hint);
+  }
 }
 
 export function unreachable(target: RestoreTarget, cause: string, hint = listHint): BackupError {

@@ -10,15 +10,14 @@ export const overtakingLimit = { segments: 64, ms: 300_000 };
 /** The options that archive-push gets besides the operator's. */
 export function archivingDefaults(options: Options): Options {
   if (!objectStores.includes(options["repo1-type"] ?? "") || "archive-async" in options) return {};
+  // pgBackRest 2.59 ends a run at an error. With one process, a rejected file could keep it from the one that the archiver awaits.
+  if (options["process-max"] === "1") return {};
   return { "archive-async": "y", ...(!("process-max" in options) && { "process-max": "4" }) };
 }
 
 /** True if a segment can reach the archive before an earlier one. */
 export function archivesOutOfOrder(options: Options): boolean {
-  return (
-    options["archive-async"] === "y" ||
-    (objectStores.includes(options["repo1-type"] ?? "") && options["archive-async"] !== "n")
-  );
+  return { ...archivingDefaults(options), ...options }["archive-async"] === "y";
 }
 
 /** SFTP servers limit the connections of one user. */

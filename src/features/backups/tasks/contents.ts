@@ -97,7 +97,7 @@ export async function readContents(
       ...info,
       backups: backups.map(({ firstSegment: _, ...backup }) => backup),
       segments: new ArchivedSegments(directories, segmentBytes, foreign),
-      isUnordered: archivesOutOfOrder(optionsOf(repository)),
+      unsentFrom: archivesOutOfOrder(optionsOf(repository)) ? 0 : undefined,
       segmentBytes,
       damagedWal: recordedDamage(own),
       superuser: entry?.superuser ?? "postgres",

@@ -3,18 +3,21 @@
 import { rm } from "node:fs/promises";
 import { machine } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../../control/errors.js";
 import { architectureOf, firstPortableMajor } from "../../../control/values/architecture.js";
 import type { Lsn } from "../../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../../control/values/lsn.js";
+import { Deadline } from "../../../postgres/deadline.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
 import { segmentName } from "../../../postgres/formats/wal-chain.js";
 import type { Repository } from "../adapters/config-file.js";
 import { backupsOn, type History, segmentAt, segmentStart, timelineOfSegment } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";
 import { describeDoubt } from "../state/listing.js";
-import { choosePlan, type RestorePlan, type Stop, unreachable } from "../state/plan.js";
+import { choosePlan, Overtaken, type RestorePlan, type Stop, unreachable } from "../state/plan.js";
 import type { RestoreTarget, Wish } from "../state/target.js";
+import { overtakingLimit } from "../state/transfers.js";
 import { withScratch } from "./archive-files.js";
 import type { ArchiveListings } from "./archive-listing.js";
 import { type Contents, type ReadOptions, readContents } from "./contents.js";
@@ -26,17 +29,44 @@ export interface PlanOptions extends ReadOptions, Omit<Wish, "target"> {
   readonly presentTimeline?: number | undefined;
   /** Take the newest backup even if it has doubtful databases. Naming a backup does so too. */
   readonly allowDoubtful?: boolean;
+  /** See `choosePlan`. */
+  readonly neededThrough?: number | undefined;
   /** Any copy of the database, and its binaries. Only the search for a restore point needs them. */
   readonly pgdata: string;
   readonly bindir: string;
 }
 
 /** @throws BackupError */
-export async function planRestore(
-  repository: Repository,
-  target: RestoreTarget,
-  options: PlanOptions,
-): Promise<RestorePlan> {
+export function planRestore(repository: Repository, target: RestoreTarget, options: PlanOptions): Promise<RestorePlan> {
+  const attempt = (neededThrough = options.neededThrough) =>
+    planOnce(repository, target, { ...options, neededThrough });
+  return whenArrived(attempt, options.signal);
+}
+
+/**
+ * The archive of a busy primary nearly always lacks a segment that later ones have overtaken. This waits until all WAL
+ * that the first reading showed can be reached, for as long as the missing segments keep arriving.
+ */
+export async function whenArrived<T>(
+  attempt: (neededThrough?: number) => Promise<T>,
+  signal?: AbortSignal,
+  { pauseMs, stallLimitMs } = { pauseMs: 500, stallLimitMs: 30_000 },
+): Promise<T> {
+  let neededThrough: number | undefined;
+  for (let [missing, deadline] = [-1, new Deadline(0)]; ; await sleep(pauseMs, undefined, { signal })) {
+    try {
+      return await attempt(neededThrough);
+    } catch (error) {
+      if (!(error instanceof Overtaken)) throw error;
+      neededThrough ??= error.last;
+      if (error.missing > missing) [missing, deadline] = [error.missing, new Deadline(stallLimitMs)];
+      else if (deadline.passed) throw error;
+      if (Date.now() - error.sinceMs > overtakingLimit.ms) throw error;
+    }
+  }
+}
+
+async function planOnce(repository: Repository, target: RestoreTarget, options: PlanOptions): Promise<RestorePlan> {
   const { signal, clusterId, archiving, presentTimeline } = options;
   await requireAnswer(repository, undefined, { signal });
   const contents = await readContents(repository, { signal, clusterId, archiving });
@@ -57,7 +87,7 @@ export async function planRestore(
   }
   const planTo = async (stop: Stop, history = chosen) => {
     const from = (start?: string) =>
-      contents.listings.ask(() => choosePlan(contents, stop, Date.now(), history, start));
+      contents.listings.ask(() => choosePlan(contents, stop, Date.now(), history, start, options.neededThrough));
     const newest = await from(label);
     const plan = label !== undefined || options.allowDoubtful ? newest : await avoidDoubtful(contents, newest, from);
     if (options.allowOtherArchitecture !== true) requireOwnArchitecture(contents, plan, target);

@@ -144,7 +144,8 @@ export class Replay {
       // A number needs a history file, which the backup's own timeline may lack.
       recovery_target_timeline: timeline === backup.timeline ? "current" : String(timeline),
       ...(stop.kind === "time" && !this.#replaysAll && { recovery_target_time: stop.time }),
-      ...(stop.kind === "lsn" && { recovery_target_lsn: stop.lsn, recovery_target_inclusive: "off" }),
+      ...(stop.kind === "lsn" &&
+        !this.#replaysAll && { recovery_target_lsn: stop.lsn, recovery_target_inclusive: "off" }),
     };
     this.#isRedoDone = false;
     this.#hasOtherSettings = false;
@@ -188,7 +189,7 @@ export class Replay {
   async #checkEnd({ lsn, lastCommitAt }: Position): Promise<string[]> {
     if (!this.#replaysAll) return [];
     const { directory, onDamage } = this.#options;
-    const { stop, archivedToLsn, hasLaterWal } = this.#plan;
+    const { stop, archivedToLsn } = this.#plan;
     const leftBytes = lsnDifference(archivedToLsn, lsn);
     // Archived segments are complete, so replay of valid WAL ends only at one that is missing.
     const isDamaged = leftBytes > 0 && !wasMissing(directory, this.#segment);
@@ -198,8 +199,6 @@ export class Replay {
     const ended = `the restore ended at ${lsn}, before ${describeTarget(stop)}`;
     const last = lastCommitAt === null ? "" : `; its last commit was at ${lastCommitAt}`;
     if (isDamaged) return [`${ended}, because the WAL after that is damaged${last}`];
-    if (hasLaterWal && wasMissing(directory, this.#segment) && this.#startOfSegment() === parseLsn(archivedToLsn))
-      return [`${ended}, because WAL segment ${this.#segment} is not in the archive, although later ones are${last}`];
     if (stop.kind !== "time") return [];
     return [`${ended}, because the archive has no later commit${last}. Any commit that was not archived is missing`];
   }
@@ -215,7 +214,7 @@ export class Replay {
       if (locations.size > 0) renameSync(path, `${path}.redirected`);
       return locations.size > 0;
     }
-    if (!this.#replaysAll && targetNotReached.test(server.problem) && (await this.#isOfferedTime())) {
+    if (!this.#replaysAll && targetNotReached.test(server.problem) && (await this.#isOfferedTarget())) {
       // A server cannot be promoted before its target, so this start has none. It must not see commits that are archived later.
       ignoreLaterWal(directory);
       this.#replaysAll = true;
@@ -231,13 +230,22 @@ export class Replay {
     return true;
   }
 
-  /** PostgreSQL recognizes a time only by a later commit, so it cannot reach the last part of a range in `backup list`. */
-  async #isOfferedTime(): Promise<boolean> {
-    const { stop, timeline } = this.#plan;
+  /**
+   * PostgreSQL recognizes a target only by a later record. So it cannot reach the beginning of a gap, or the last part of a
+   * range in `backup list`.
+   */
+  async #isOfferedTarget(): Promise<boolean> {
+    const { stop, timeline, archivedToLsn } = this.#plan;
+    if (stop.kind === "lsn") return lsnDifference(archivedToLsn, stop.lsn) === 0 && this.#hasReached(stop.lsn);
     if (stop.kind !== "time") return false;
     const contents = await readContents(this.#repository, { signal: this.#options.signal });
     const history = await contents.historyOf(timeline);
     return history !== undefined && contents.listings.ask(() => isOffered(contents, history, this.#plan, stop.atMs));
+  }
+
+  /** True if replay has asked for the segment at `lsn`, and so has not ended at a damaged record before it. */
+  #hasReached(lsn: Lsn): boolean {
+    return this.#segment !== "" && this.#startOfSegment() === parseLsn(lsn);
   }
 
   #failure({ problem }: PrivateServer): BackupError {

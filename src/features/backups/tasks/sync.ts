@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { type Finding, warning } from "../../../control/values/findings.js";
 import { oneRow, withConnection } from "../../../postgres/client/connection.js";
-import { timelineName } from "../../../postgres/formats/wal-chain.js";
+import { segmentOf, timelineName } from "../../../postgres/formats/wal-chain.js";
 import { timelinesInArchive } from "../../../postgres/wal/chosen-timeline.js";
 import { readHistory } from "../../../postgres/wal/timeline-history.js";
 import { type Repository, readConfig } from "../adapters/config-file.js";
@@ -40,6 +40,12 @@ interface Request {
 const factsSql = `
 SELECT ${timelineSql} AS timeline, current_user::text AS superuser, bytes_per_wal_segment AS "segmentBytes"
   FROM pg_control_init()`;
+
+/** The position comes first, so that a segment that is completed meanwhile is not passed over. */
+const unsentSql = `
+SELECT least(substr(pg_walfile_name(pg_current_wal_lsn()), 9) COLLATE "C",
+             (SELECT min(substr(name, 9, 16) COLLATE "C") FROM pg_ls_archive_statusdir()
+               WHERE name ~ '^[0-9A-F]{24}[.](ready|deferred)$')) AS place`;
 
 const majorOf = ({ server }: BackupNode) => Math.floor(server.versionNum / 10_000);
 
@@ -103,9 +109,10 @@ export async function syncRepository(
   onRecorded?: () => void,
 ): Promise<{ range: Range | null; findings: Finding[] }> {
   const options = { application_name: "pg_replica backup", query_timeout: 30_000 };
-  const { timeline, ...facts } = await withConnection(localDsn(node), options, (client) =>
-    oneRow<{ timeline: number; superuser: string; segmentBytes: number }>(client, factsSql),
-  );
+  const { timeline, place, ...facts } = await withConnection(localDsn(node), options, async (client) => ({
+    ...(await oneRow<{ timeline: number; superuser: string; segmentBytes: number }>(client, factsSql)),
+    ...(await oneRow<{ place: string }>(client, unsentSql)),
+  }));
   let database = await newestDatabase(repository, node, signal);
   if (database.major < majorOf(node)) {
     await pgbackrest(repository, ["stanza-upgrade", "--no-online"], { signal });
@@ -151,7 +158,13 @@ export async function syncRepository(
   const contents = await readContents(repository, { signal, clusterId: request.clusterId });
   const current = contents.databases.at(-1);
   if (current === undefined) return { range: null, findings: [] };
-  const own = { database: current, timeline, forks };
+  // A segment that this primary no longer has to archive will not arrive.
+  const unsent = Number(segmentOf(timelineName(timeline) + place, BigInt(facts.segmentBytes)));
+  const own = {
+    database: current.unsentFrom === undefined ? current : { ...current, unsentFrom: unsent },
+    timeline,
+    forks,
+  };
   const { range, foreign } = await askAndRemember(contents.listings, own, () => ({
     range: rangeOf(own),
     foreign: chooseExpiry(contents, request.retention, Date.now())?.foreign ?? [],

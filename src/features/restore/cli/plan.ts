@@ -31,7 +31,8 @@ export async function planRoughly(
     bindir,
     archiving,
   };
-  return planRestore(repository, target.kind === "name" && pgdata === null ? { kind: "latest" } : target, options);
+  if (target.kind !== "name" || pgdata !== null) return planRestore(repository, target, options);
+  return planRestore(repository, { kind: "latest" }, { ...options, neededThrough: 0 });
 }
 
 /** Looks the restore point up with the newest backup, most of whose files the right backup shares. */

@@ -4,11 +4,12 @@ import { type BackupSet, groupPeriods, type StoredDatabase } from "../../../../s
 import { chooseExpiry, type Retention, undoMs } from "../../../../src/features/backups/state/expiry.js";
 import { listContents, rangeOf } from "../../../../src/features/backups/state/listing.js";
 import { isForeign, rivalOf } from "../../../../src/features/backups/state/ownership.js";
-import { choosePlan, type Stop } from "../../../../src/features/backups/state/plan.js";
+import { choosePlan, Overtaken, type Stop } from "../../../../src/features/backups/state/plan.js";
 import { ArchivedSegments } from "../../../../src/features/backups/state/segments.js";
 import { parseTarget } from "../../../../src/features/backups/state/target.js";
 import { labelZone } from "../../../../src/features/backups/tasks/backup.js";
 import { sftpFaultsOf, whyTooOld } from "../../../../src/features/backups/tasks/pgbackrest.js";
+import { whenArrived } from "../../../../src/features/backups/tasks/plan-restore.js";
 
 const hourMs = 3_600_000;
 const lsn = (segment: number) => `0/${segment.toString(16).toUpperCase()}000100`;
@@ -110,6 +111,9 @@ test("a WAL position is refused only where two branches differ", () => {
   assert.equal(chosen({ kind: "lsn", lsn: lsn(3) }), "first on 3");
   assert.equal(chosen({ kind: "lsn", lsn: lsn(9) }), "second on 2");
   assert.throws(() => chosen({ kind: "lsn", lsn: lsn(6) }), /exists on timelines 2 and 3/);
+  const withGap = repository();
+  withGap.times.get(3)?.delete(4);
+  assert.throws(() => chosen({ kind: "lsn", lsn: "0/4000000" }, withGap), /exists on timelines 1 and 3/);
 });
 
 test("a target before the oldest backup, in the future or behind a gap is refused", () => {
@@ -119,22 +123,61 @@ test("a target before the oldest backup, in the future or behind a gap is refuse
   assert.throws(() => chosen(at(9.5), repository(8)), /has a gap at 0\/8000000/);
 });
 
-test("a segment that was only overtaken ends the archive, and any other missing one is a gap", () => {
-  const latest = (later: ReadonlyArray<readonly [segment: number, atMs: number]>, isUnordered = true) => {
-    const contents = repository();
-    const times: Times = new Map([[2, new Map([[6, 6 * hourMs], [7, 7 * hourMs], [8, 8 * hourMs], ...later])]]);
-    const database = { ...contents.abandoned.database, isUnordered, segments: segmentsOf(times) };
-    const { archivedToLsn, hasLaterWal } = choosePlan(contents, { kind: "latest" }, 100 * hourMs, {
-      ...contents.abandoned,
-      database,
-    });
-    return { archivedToLsn, hasLaterWal };
+/** Timeline 2 has segments 6 to 8, and these later ones. */
+function overtaken(later: readonly number[], atMs = Date.now(), changes: Partial<StoredDatabase> = {}) {
+  const contents = repository();
+  const times: Times = new Map([[2, new Map([6, 7, 8, ...later].map((segment) => [segment, atMs]))]]);
+  const database = { ...contents.abandoned.database, unsentFrom: 0, segments: segmentsOf(times), ...changes };
+  const history = { ...contents.abandoned, database };
+  const plan = (stop: Stop, neededThrough?: number) =>
+    choosePlan(contents, stop, atMs, history, undefined, neededThrough).archivedToLsn;
+  return { history, plan, times };
+}
+
+test("a restore gives up the WAL after a missing segment only if it is told the position", () => {
+  const refusal = { message: /has a gap at 0\/9000000/, hint: /--to 0\/9000000 --timeline 2/ };
+  for (const unsentFrom of [0, undefined]) {
+    const { plan } = overtaken([10, 11], Date.now(), { unsentFrom });
+    assert.throws(() => plan({ kind: "latest" }), refusal);
+    assert.throws(() => plan({ kind: "lsn", lsn: "0/9000001" }), refusal);
+    assert.equal(plan({ kind: "lsn", lsn: "0/9000000" }), "0/9000000");
+  }
+});
+
+test("a restore waits for the segments that its first reading lacks, but not for a busy primary's later ones", async () => {
+  let count = 0;
+  const latest = (readings: readonly number[][], atMs?: number) => {
+    count = 0;
+    const attempt = async (neededThrough?: number) =>
+      overtaken(readings[count++] ?? readings.at(-1) ?? [], atMs).plan({ kind: "latest" }, neededThrough);
+    return whenArrived(attempt, undefined, { pauseMs: 0, stallLimitMs: 0 });
   };
-  const [next, gap] = [[10, 9 * hourMs] as const, /has a gap at 0\/9000000/];
-  assert.deepEqual(latest([next, [11, 9 * hourMs + 1000]]), { archivedToLsn: "0/9000000", hasLaterWal: true });
-  assert.throws(() => latest([next], false), gap);
-  assert.throws(() => latest([next, [11, 10 * hourMs]]), gap);
-  assert.throws(() => latest([next, [200, 9 * hourMs]]), gap);
+  assert.equal(
+    await latest([
+      [10, 12],
+      [9, 10, 12, 14],
+      [9, 10, 11, 12, 14],
+    ]),
+    "0/D000000",
+  );
+  await assert.rejects(latest([[10], [10, 11]]), Overtaken);
+  assert.equal(count, 2);
+  await assert.rejects(latest([[10]], Date.now() - hourMs), Overtaken);
+  assert.equal(count, 1);
+});
+
+test("a missing segment ends the listed times while it may be on its way, and is otherwise a gap", () => {
+  const fromHour = ({ history }: ReturnType<typeof overtaken>) => (rangeOf(history)?.fromMs ?? 0) / hourMs;
+  const backups = [backup("second", 2, 7)];
+  assert.equal(fromHour(overtaken([10], 0, { backups, unsentFrom: 9 })), 7);
+  // The primary has archived it.
+  assert.equal(fromHour(overtaken([10], 0, { backups, unsentFrom: 10 })), 0);
+  assert.equal(fromHour(overtaken([10], 0, { backups, unsentFrom: undefined })), 0);
+  assert.equal(fromHour(overtaken([10, 200], 0, { backups })), 0);
+  assert.equal(fromHour(overtaken([10], 0, { backups: [...backups, backup("later", 2, 10)] })), 10);
+  const slow = overtaken([10], 0, { backups });
+  slow.times.get(2)?.set(11, hourMs);
+  assert.equal(fromHour(slow), 0);
 });
 
 test("a new primary's WAL may overtake its backlog, but is not restored without it", () => {
@@ -152,15 +195,12 @@ test("a new primary's WAL may overtake its backlog, but is not restored without 
   const database = {
     ...contents.abandoned.database,
     backups: [backup("first", 1, 2)],
-    isUnordered: true,
+    unsentFrom: 0,
     segments: segmentsOf(times),
   };
   const history = { ...contents.abandoned, database };
   assert.deepEqual(rangeOf(history), { fromMs: 2 * hourMs, untilMs: 2 * hourMs });
-  assert.throws(
-    () => choosePlan(contents, { kind: "latest" }, 100 * hourMs, history),
-    /the archive ends at 0\/3000000/,
-  );
+  assert.throws(() => choosePlan(contents, { kind: "latest" }, 100 * hourMs, history), /has a gap at 0\/3000000/);
 });
 
 test("the recoverable range begins after the last gap", () => {

@@ -253,7 +253,7 @@ test("only object stores are archived to asynchronously by default, and the oper
   const s3 = { "repo1-type": "s3" };
   assert.equal(section(s3), "archive-async=y\nprocess-max=4");
   assert.equal(section({ ...s3, "process-max": "2" }), "archive-async=y");
-  for (const options of [{}, { "repo1-type": "sftp" }, { ...s3, "archive-async": "n" }])
+  for (const options of [{}, { "repo1-type": "sftp" }, { ...s3, "archive-async": "n" }, { ...s3, "process-max": "1" }])
     assert.equal(section(options), undefined);
   assert.equal(render(s3, false), render(s3).replace("archive-async=y", "archive-async=n"));
   assert.doesNotMatch(withoutArchivingDefaults(render(s3)), /archive-push|async|process-max/);
