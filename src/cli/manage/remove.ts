@@ -45,9 +45,7 @@ export async function runRemove(
   warnOfCommits(before, terminal, { removed: [node], ...(isPrimary && { successor: null }) });
   const loss = isPrimary && healthyPrimary(before) !== undefined ? await warnOfUnloggedData(agent, terminal) : "";
   if (!options.keepsCredentials)
-    terminal.note(
-      "if setup created the cluster, its passwords and secret are replaced too, unless you add --keep-credentials",
-    );
+    terminal.note("passwords and a secret from setup or secure are replaced too, unless you add --keep-credentials");
   if (!(await isAgreed(terminal, what + loss, options))) return;
   if (isPrimary) await switchOver(agent, before, options.deadlineMs, terminal);
   const isGone = async () => {

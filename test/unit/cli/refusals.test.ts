@@ -76,6 +76,23 @@ test("a removal whose answer times out fails only if the node is still a member"
   assert.ok(terminal.lines.includes("b is no longer a member"));
 });
 
+test("a removal through --host starts no rotation, which would cut the command off", async () => {
+  const view = primaryView();
+  const removed = [{ id: 2, name: "b", holds: ["password", "secret", "ca"] }];
+  const credentials = { removed, unfinished: [], leftOut: [], freshFrom: 0 };
+  const after = { ...view, members: view.members.filter(({ name }) => name !== "b"), credentials };
+  const commands: string[] = [];
+  agent = await startFakeAgent((command) => {
+    if (command === "view") return commands.length === 0 ? view : after;
+    commands.push(command);
+    return "node b was removed";
+  });
+  const client = { ...(await findAgent({ socket: agent.path })), remote: true };
+  const options = { ...change, force: false, keepsCredentials: false, deadlineMs: 1000 };
+  await assert.rejects(runRemove(client, "b", options, fakeTerminal()), /b was removed, but still has .*--host/);
+  assert.deepEqual(commands, ["remove"]);
+});
+
 test("a timeout exits with status 1 and reports the last state", async () => {
   agent = await startFakeAgent((command) => (command === "remove" ? "asked" : primaryView()));
   const client = await findAgent({ socket: agent.path });

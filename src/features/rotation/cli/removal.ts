@@ -46,6 +46,7 @@ export async function revokeCredentials(
       exitCodes.failed,
     );
   if (view.self.name === node) throw failure("a removed node cannot start a rotation", "");
+  if (agent.remote) throw failure("a rotation would cut off this command, which uses --host", "");
   if (credentials.includes("password") && hasStandbyCluster(view))
     throw failure("a standby cluster may share the passwords, and would stop following", "");
   try {
