@@ -101,7 +101,7 @@ for (const which of [pooler, proxy]) {
         settings(),
         before.replace("auth_type = scram-sha-256", `auth_type = hba\nauth_hba_file = ${paths.hba}`),
       );
-      assert(existsSync(paths.hba));
+      if (name !== "proxy") assert.match(textOf(paths.hba), /^host all all 0\.0\.0\.0\/0 scram-sha-256$/m);
       const included = textOf(paths.config).match(/(?<=^%include ).*/gm) ?? [];
       assert.deepEqual(included.filter(existsSync), [paths.primary, paths.version, paths.local]);
       const migrated = contents();

@@ -16,6 +16,11 @@ const everywhere = ["0.0.0.0/0", "::/0"];
 /** A container does not start PgBouncer while the file has this line. */
 export const awaitingRules = "# The rules have not arrived yet.";
 
+/** A rule that admits every role that knows its password. */
+export function anyClient(address: string): RouteRule {
+  return { line: 0, type: "host", databases: ["all"], users: ["all"], address, method: "scram-sha-256", options: [] };
+}
+
 /** PostgreSQL sees the clients on this host at the same address with or without the pooler, and applies the rules itself. */
 export function poolerHba(rules: readonly RouteRule[] | null): string {
   return [

@@ -1,4 +1,5 @@
 /** Turns the agents' routes into a goal for HAProxy. */
+
 import {
   type AdmissionVerdict,
   admitsApplications,
@@ -11,6 +12,7 @@ import { isLeftOut, type PrimaryAccess } from "../../state/lockouts.js";
 import { mayRevoke } from "../../state/resolved-rules.js";
 import type { PoolerGoal, PoolerProblem, Route, RouteRule, ServerAddress } from "../../state/route.js";
 import { type Listener, listeners, type Routing } from "../directory/haproxy-files.js";
+import { anyClient } from "../directory/hba.js";
 import { admittedNetworks, isLocalProxy, type ProxySettings } from "../directory/settings.js";
 import type { NodeAddresses } from "../nodes/addresses.js";
 import type { HaproxyGoal } from "./haproxy.js";
@@ -73,10 +75,8 @@ export class ProxyRoutes {
 
   /** PgBouncer sees the role and the database, so it can apply the primary's rules to the client's own address. */
   pooledRules(chosen: readonly string[], isLocal: boolean): RouteRule[] | undefined {
-    const anyone = { line: 0, type: "host", databases: ["all"], users: ["all"], method: "scram-sha-256", options: [] };
-    const admit = (networks: readonly string[]) => networks.map((address) => ({ ...anyone, address }));
-    if (isLocal) return admit([...ownHost(true), ...chosen]);
-    return this.#pooledRules && [...admit(chosen), ...this.#pooledRules];
+    if (isLocal) return [...ownHost(true), ...chosen].map(anyClient);
+    return this.#pooledRules && [...chosen.map(anyClient), ...this.#pooledRules];
   }
 
   /** @param readable the standbys that keep up @param lost the nodes that this host cannot reach */

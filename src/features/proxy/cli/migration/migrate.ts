@@ -11,7 +11,7 @@ import { runSystemCommand } from "../../../../cli/setup/host.js";
 import { hasSystemd } from "../../../../cli/setup/runner.js";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { poolerPaths, versionIni } from "../directory/files.js";
-import { poolerHba } from "../directory/hba.js";
+import { anyClient, poolerHba } from "../directory/hba.js";
 import { unitProgram } from "../processes/services.js";
 
 /** Up to 0.9.0, these commands belonged to `pg_replica pgbouncer`. The second group is the program's file. */
@@ -30,13 +30,16 @@ export function migrateDirectory(directory: string): void {
   migrateUnits(directory, () => true);
 }
 
-/** Up to 0.9.0, a standalone PgBouncer ignored the access rules by default. The controller reloads it when they have arrived. */
+/**
+ * Up to 0.9.0, a standalone PgBouncer ignored the access rules by default. It admits the same clients until the rules arrive,
+ * because the controller can reload it before then.
+ */
 function applyAccessRules(directory: string): void {
   const { config, hba } = poolerPaths(directory);
   const ini = readFileIfThere(config) ?? "";
   const withRules = ini.replace(/^auth_type = scram-sha-256$/m, () => `auth_type = hba\nauth_hba_file = ${hba}`);
   if (withRules === ini) return;
-  replaceFileDurably(hba, poolerHba(null));
+  replaceFileDurably(hba, poolerHba([anyClient("all")]));
   replaceFileDurably(config, withRules);
 }
 
