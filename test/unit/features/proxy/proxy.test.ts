@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { test } from "node:test";
 import { networkContains } from "../../../../src/control/hba/network.js";
+import { haproxyPaths, writeProxySettings } from "../../../../src/features/proxy/cli/directory/haproxy-files.js";
 import { selfSignedKeyPair } from "../../../../src/features/proxy/cli/directory/self-signed.js";
 import { defaultProxySettings } from "../../../../src/features/proxy/cli/directory/settings.js";
 import { ProxyRoutes } from "../../../../src/features/proxy/cli/haproxy/routes.js";
@@ -192,6 +193,14 @@ test("the units name the packages' common command only if it runs the same progr
   writeFileSync(common, 'exec node "/share/15/launcher.cjs"');
   assert.deepEqual(unitProgram(program(15), common), [common]);
   assert.deepEqual(unitProgram(program(17), common), program(17));
+});
+
+test("HAProxy's attempts add up to the wait of 10 minutes that the manual states", async (t) => {
+  const directory = await temporaryDir(t);
+  writeProxySettings(directory, defaultProxySettings);
+  const config = readFileSync(haproxyPaths(directory).config, "utf8");
+  const [, attemptMs, retries] = /timeout connect (\d+)ms.*?retries (\d+)/s.exec(config) ?? [];
+  assert.equal(Number(attemptMs) * Number(retries), 600_000);
 });
 
 test("a token is for the same cluster if it has the key, or most of the addresses", () => {

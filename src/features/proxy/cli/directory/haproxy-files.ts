@@ -205,8 +205,7 @@ defaults
     log stderr format raw daemon
     # Short attempts move a connecting client from a lost primary to its successor.
     timeout connect ${connectAttemptMs}ms
-    # While a node refuses connections, only every second attempt takes time.
-    retries ${(2 * waitLimitMs) / connectAttemptMs}
+    retries ${waitLimitMs / connectAttemptMs}
     option redispatch 1
     # These would end idle sessions and long queries. HAProxy accepts no more than 24 days.
     timeout client 24d
