@@ -141,7 +141,8 @@ export async function detachDatabase(
   // Request archive recovery, because crash recovery would not follow a standby's last timeline switch.
   markDurably(join(pgdata, "recovery.signal"));
   for (const name of ["standby.signal", "postmaster.pid"]) removeFileDurably(join(pgdata, name));
-  if ((dataMajor(pgdata) ?? 0) < 15) await replayWithLibrary({ pgdata, configFile, bindir });
+  const major = dataMajor(pgdata) ?? 0;
+  if (major < 15) await replayWithLibrary({ pgdata, configFile, bindir });
   const replicator = pg.escapeLiteral(node.settings.get("pg_replica.replication_user") ?? "");
   const settings = [...replaySettings, "default_transaction_read_only=off", "search_path=pg_catalog"];
   const copy = { pgdata, configFile, bindir, settings };
@@ -149,7 +150,7 @@ export async function detachDatabase(
     ...copy,
     database: databaseOf(node.advertiseDsn),
     statements: [
-      detachSubscriptionsSql,
+      detachSubscriptionsSql(major),
       // Delete the original's marker, which would outrank the new cluster's tokens.
       "DELETE FROM pg_description WHERE classoid = 'pg_proc'::regclass AND objoid = to_regprocedure('pg_replica._mark(text)')",
       `DELETE FROM ${parkingPlace}`,

@@ -15,7 +15,8 @@ const detached = "service=detached_copy";
 
 /** The last case ends an empty value, which would otherwise take what follows for its own. */
 const detachedConninfo = [
-  `CASE WHEN strpos(subconninfo, '${detached}') > 0 THEN subconninfo`,
+  `CASE WHEN subconninfo IS NULL THEN '${detached}'`,
+  `WHEN strpos(subconninfo, '${detached}') > 0 THEN subconninfo`,
   `WHEN subconninfo ~ '^postgres(ql)?://.*[?].' THEN rtrim(subconninfo, '&') || '&${detached}'`,
   `WHEN subconninfo ~ '^postgres(ql)?://' THEN rtrim(subconninfo, '?') || '?${detached}'`,
   `WHEN subconninfo !~ '(^|[[:space:]])[a-z_]+ *=[[:space:]]*$' THEN subconninfo || ' ${detached}'`,
@@ -24,6 +25,10 @@ const detachedConninfo = [
 
 /**
  * For a copy. DROP SUBSCRIPTION would drop the original's slot, so the slot names are cleared. Even then it would connect,
- * and drop the slots of the tables whose initial copy is unfinished.
+ * and drop the slots of the tables whose initial copy is unfinished. From PostgreSQL 19 on, a subscription can name a foreign
+ * server in place of a connection string.
  */
-export const detachSubscriptionsSql = `UPDATE pg_catalog.pg_subscription SET subenabled = false, subslotname = NULL, subconninfo = ${detachedConninfo}`;
+export function detachSubscriptionsSql(major: number): string {
+  const server = major >= 19 ? ", subserver = 0" : "";
+  return `UPDATE pg_catalog.pg_subscription SET subenabled = false, subslotname = NULL, subconninfo = ${detachedConninfo}${server}`;
+}

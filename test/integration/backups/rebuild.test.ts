@@ -61,6 +61,7 @@ withMachines("setup --restore", () => {
       echo "include '/etc/tuning.conf'" >> ${await a.sql("SHOW config_file")}`,
     );
     await a.sql(cronSql("1.4-1"));
+    await a.run("runuser -u postgres -- psql -Xq -d template1 -c 'DROP EXTENSION plpgsql'");
     await a.run(`pg_replica backup setup ${repository} --yes`);
     await a.sql(`CREATE TABLE orders AS SELECT 42 AS id; CREATE VIEW own AS TABLE pg_replica.token;
       SELECT pg_create_restore_point('before the mistake')`);

@@ -489,6 +489,16 @@ test("a copy runs no job of an old pg_cron, and drops no slot of a table's initi
       `CREATE SUBSCRIPTION s${at} CONNECTION ${connection} PUBLICATION feed WITH (enabled = false, create_slot = false)`,
     );
   }
+  if (major >= 19) {
+    await copy.query(`CREATE EXTENSION postgres_fdw;
+      CREATE SERVER publisher FOREIGN DATA WRAPPER postgres_fdw
+        OPTIONS (host '${publisher.directory}', port '${publisher.port}', dbname 'postgres');
+      CREATE USER MAPPING FOR PUBLIC SERVER publisher OPTIONS (user 'postgres')`);
+    await copy.query(
+      "CREATE SUBSCRIPTION s4 SERVER publisher PUBLICATION feed WITH (enabled = false, create_slot = false)",
+    );
+    strings.push("");
+  }
   const slots = await copy.query<{
     name: string;
   }>(`SELECT concat_ws('_', 'pg', srsubid, 'sync', srrelid, system_identifier) AS name
@@ -504,13 +514,14 @@ test("a copy runs no job of an old pg_cron, and drops no slot of a table's initi
   }
   await copy.start();
   assert.equal(await copy.value("TABLE cron.job"), false);
-  const endings = [" ", "'' ", "?", "&"].map((separator) => `${separator}service=detached_copy`);
+  const endings = [" ", "'' ", "?", "&", ""].map((separator) => `${separator}service=detached_copy`);
   assert.deepEqual(
     await copy.value("SELECT array_agg(subconninfo ORDER BY subname) FROM pg_subscription"),
     strings.map((text, at) => text + endings[at]),
   );
   for (const at of strings.keys()) await copy.query(`DROP SUBSCRIPTION s${at}`);
   assert.equal(await publisher.value("SELECT count(*)::int FROM pg_replication_slots"), strings.length);
+  await copy.query("DROP SERVER IF EXISTS publisher CASCADE");
 });
 
 test("a copy with a subscription, a scheduler and an archiver stays silent in every private server", async (t) => {

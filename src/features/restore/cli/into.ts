@@ -141,7 +141,7 @@ async function restoreInto(repository: Repository, request: Request, terminal: T
     willArchive: false,
     onProgress: (step, progress) => bar.update(step, progress),
     // The operator may promote the copy, or start it with other settings.
-    change: async (copy) => void (await copy.query(detachSubscriptionsSql)),
+    change: async (copy) => void (await copy.query(detachSubscriptionsSql(plan.major))),
   }).finally(() => bar.end());
   await startReadOnly(home, bindir, libraries ?? (await librariesIn(directory)));
   rmSync(join(home, unfinishedFile));

@@ -163,7 +163,7 @@ export function restoreDatabase(
         await forgetOldCluster(copy);
         // Even the whole archive may lack the last commits that the original has confirmed to a publisher.
         if (request.continuesBackups) disabled.push(...(await disableSubscriptions(copy)));
-        else await detachCopy(copy);
+        else await detachCopy(copy, chosen.major);
       },
     }).finally(() => bar.end());
     for (const warning of [...warnings, ...disabled]) terminal.note(`warning: ${warning}`);
@@ -183,22 +183,25 @@ export function restoreDatabase(
   });
 }
 
-async function databasesOf(copy: RestoredCopy): Promise<string[]> {
+async function databasesWith(extension: string, copy: RestoredCopy): Promise<string[]> {
   const sql = "SELECT datname AS name FROM pg_database WHERE datallowconn AND datconnlimit <> -2";
-  return (await copy.query<{ name: string }>(sql)).map(({ name }) => name);
+  const names: string[] = [];
+  for (const { name } of await copy.query<{ name: string }>(sql)) {
+    const installed = await copy.query("SELECT FROM pg_extension WHERE extname = $1", [extension], name);
+    if (installed.length > 0) names.push(name);
+  }
+  return names;
 }
 
-async function detachCopy(copy: RestoredCopy): Promise<void> {
-  await copy.query(detachSubscriptionsSql);
-  for (const name of await databasesOf(copy)) await copy.query(stopOldCronJobsSql, [], name);
+async function detachCopy(copy: RestoredCopy, major: number): Promise<void> {
+  await copy.query(detachSubscriptionsSql(major));
+  for (const name of await databasesWith("pg_cron", copy)) await copy.query(stopOldCronJobsSql, [], name);
 }
 
 /** The old cluster's marker would outrank the new cluster's tokens. Dropping the extension would lose what depends on it. */
 async function forgetOldCluster(copy: RestoredCopy): Promise<void> {
-  for (const name of await databasesOf(copy)) {
-    const installed = await copy.query("SELECT FROM pg_extension WHERE extname = 'pg_replica'", [], name);
-    if (installed.length > 0) await copy.query("COMMENT ON FUNCTION pg_replica._mark(text) IS NULL", [], name);
-  }
+  for (const name of await databasesWith("pg_replica", copy))
+    await copy.query("COMMENT ON FUNCTION pg_replica._mark(text) IS NULL", [], name);
   await copy.query(`DELETE FROM ${parkingPlace}`);
 }
 

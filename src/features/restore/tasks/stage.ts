@@ -96,7 +96,7 @@ async function stageInto(
     settings: { wal_keep_size: keptWal },
     onProgress: showing("replaying WAL"),
     async onDamage(lsn) {
-      // The operator has agreed to discard less than that. Otherwise the target is whatever the archive still has.
+      // Stopping here would discard more than was announced, unless the target was whatever the archive still has.
       if (!options.keepsAllCommits && plan.stop.kind === "latest") return;
       throw unreachable(plan.stop, `the archived WAL after ${lsn} is damaged`, damagedHint);
     },
