@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { programDirectory } from "../../../src/features/backups/tasks/pgbackrest.js";
+import { chosenTimeline } from "../../../src/postgres/wal/chosen-timeline.js";
 import { runTool, temporaryDirectory } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
@@ -210,4 +211,19 @@ scenario("a damaged page is reported, and the last sound backup stays", async (c
   assert.match((await pgReplica(cluster, "a", "backup", "now")).err, new RegExp(`invalid page checksum.*${path}`));
   await onlyFulls(sound, await backUp(cluster));
   await doctorReports(cluster, /invalid checksums/);
+});
+
+scenario("a new timeline waits for a lost repository until backup setup or backup disable", async (cluster) => {
+  const node = cluster.node("a");
+  for (const command of [setup, ["backup", "disable", "--yes"]]) {
+    const before = chosenTimeline(node.pgdata);
+    await node.killHost();
+    for (const name of readdirSync(repository)) rmSync(join(repository, name), { recursive: true, maxRetries: 5 });
+    node.startHost();
+    await cluster.waitForPrimary(["a"]);
+    await doctorReports(cluster, /could not ask the archive.*backup setup.*backup disable/);
+    assert.equal(chosenTimeline(node.pgdata), before);
+    await succeed(cluster, "a", ...command);
+    await waitFor("the timeline to be released", () => chosenTimeline(node.pgdata) > before, 60_000);
+  }
 });
