@@ -12,8 +12,8 @@ import { asynchronous, useCluster } from "../../harness/scenario.js";
 import { findPlace, Server } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
-import { pgReplica } from "../../support/commands.js";
-import { deadlineMs, roles, waitForCopies, waitUntilTrue } from "../../support/slots.js";
+import { pgReplica, succeed } from "../../support/commands.js";
+import { deadlineMs, roles, switchOver, waitForCopies, waitUntilTrue } from "../../support/slots.js";
 
 // A consumer gets ahead only of standbys that lag for longer than a failover allows by default.
 const settings = { wal_level: "logical", "pg_replica.maximum_lag_time_on_failover": "10min" };
@@ -129,5 +129,27 @@ scenario(
     await outside.value("ALTER SUBSCRIPTION outbound ENABLE");
     await waitOutside("2 IN (TABLE outbound)");
     await waitForDoctor(cluster, name, refusal, false);
+    cluster.node(primary).startHost();
   },
 );
+
+scenario("an accepted loss disables the subscription, and a later switchover does not do so again", async (cluster) => {
+  const { primary, next } = await roles(cluster);
+  const isEnabled = async (node: string) =>
+    (await ask(cluster, node, "SELECT subenabled FROM pg_subscription"))[0]?.subenabled;
+  await succeed(cluster, primary, "pause", "--yes");
+  await cluster.node(primary).killHost();
+  await succeed(cluster, next, "failover", "--candidate", next, "--allow-data-loss", "--yes");
+  await cluster.waitForPrimary([next]);
+  assert.equal(await isEnabled(next), false);
+  await waitForDoctor(cluster, next, /subscription "inbound" is disabled/);
+
+  await ask(cluster, next, "ALTER SUBSCRIPTION inbound ENABLE");
+  await succeed(cluster, next, "resume", "--yes");
+  cluster.node(primary).startHost();
+  await cluster.waitForHealthy(deadlineMs);
+  await waitForCopies(cluster, ["outbound"]);
+  await switchOver(cluster, primary);
+  await outside.value("INSERT INTO inbound VALUES (3)");
+  await waitUntilTrue(cluster, primary, "3 IN (TABLE inbound)");
+});
