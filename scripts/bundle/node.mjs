@@ -34,7 +34,7 @@ export async function bundle(entry, define = {}) {
     metafile: true,
     bundle: true,
     platform: "node",
-    target: "node20",
+    target: "node26",
     // scripts/package.sh links node_modules into its build directory. The link's target must not appear in the bundle.
     preserveSymlinks: true,
     external: ["pg-native"],
@@ -65,6 +65,6 @@ export async function bundle(entry, define = {}) {
 /** The agent's source stays in memory, so local names are shortened. Top-level names are kept for stack traces. */
 export async function bundleAgent() {
   const { text, metafile } = await bundle(agentEntry);
-  const { code } = await transform(text, { minify: true, lineLimit: 160, target: "node20" });
+  const { code } = await transform(text, { minify: true, lineLimit: 160, target: "node26" });
   return { text: code, metafile };
 }

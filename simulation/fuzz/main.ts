@@ -31,7 +31,7 @@ function showFailure({ seed }: FuzzOptions, totals: Totals, surface: SurfaceName
 
 /** Runs one thread's inputs. One that hangs or dies is replaced by another, which goes on with the next round. */
 async function runThread(options: FuzzOptions, totals: Totals, worker: number, untilMs: number): Promise<void> {
-  for (let skipRounds = 0, again = true; again; ) {
+  for (let skipRounds = 0, again = true; again;) {
     const buffer = new SharedArrayBuffer(placeBytes);
     const place = new Float64Array(buffer);
     const order = { ...options, worker, skipRounds, untilMs, place: buffer };

@@ -95,7 +95,7 @@ function fuzzStream(random: Random): FuzzOutcome {
 function receive(reader: FrameReader, bytes: Buffer, random: Random, read: unknown[]): boolean {
   // Byte by byte costs a hundred times as much as the rest.
   const most = random.chance(0.02) ? random.pick([1, 7]) : random.pick([200, 1000, 100_000, 100_000]);
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const size = random.integer(1, most);
     reader.push(Buffer.from(bytes.subarray(at, at + size)));
     at += size;

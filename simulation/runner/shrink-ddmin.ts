@@ -17,7 +17,7 @@ export async function ddmin<Item>(
   while (kept.length > 0) {
     const size = Math.ceil(kept.length / parts);
     let shrunk = false;
-    for (let start = 0; start < kept.length; ) {
+    for (let start = 0; start < kept.length;) {
       const rest = [...kept.slice(0, start), ...kept.slice(start + size)];
       const answer = await fails(rest);
       if (answer === null) return kept;

@@ -32,7 +32,7 @@ function formatKept(kept: Kept): string {
   const items: string[] = [];
   for (const [kind, numbers] of kept) {
     const sorted = [...numbers].sort((a, b) => a - b);
-    for (let i = 0; i < sorted.length; ) {
+    for (let i = 0; i < sorted.length;) {
       let end = i;
       while (end + 1 < sorted.length && sorted[end + 1] === (sorted[end] as number) + 1) end++;
       items.push(end === i ? `${kind}:${sorted[i]}` : `${kind}:${sorted[i]}-${sorted[end]}`);

@@ -148,7 +148,7 @@ function decodeBody(bytes: Buffer): BatchBody {
   let base: LogBase | undefined;
   let hardState: HardState | undefined;
   const entries: Entry[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const type = bytes.readUInt8(at);
     const length = bytes.readUInt32LE(at + 1);
     const payload = bytes.subarray(at + 5, at + 5 + length);

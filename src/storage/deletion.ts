@@ -99,7 +99,7 @@ export function removeTreeExcept(path: string, ground: Ground, exceptions: Excep
 /** Like `removeTreeExcept`, but keeps the directory itself, which must exist. */
 export function emptyDirectoryExcept(directory: string, ground: Ground, exceptions: Exceptions): void {
   // Read the directory until it has no file to remove. Some network file systems skip entries while it shrinks.
-  for (let hasRemoved = true; hasRemoved; ) {
+  for (let hasRemoved = true; hasRemoved;) {
     hasRemoved = false;
     for (const entry of entriesSync(directory)) {
       const path = join(directory, entry.name);

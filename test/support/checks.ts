@@ -84,12 +84,12 @@ export function expectOneWriterAtATime(acknowledged: readonly Acknowledged[]): v
     const servers = new Set(rows.map(({ server }) => server));
     assert.equal(servers.size, 1, `token ${rows[0]?.token} acknowledged on ${[...servers].join(" and ")}`);
     const first = rows.reduce((a, b) => (b.ackedMs < a.ackedMs ? b : a));
-    assert(
-      previous === null || previous.sentMs <= first.ackedMs,
-      `${previous?.server} (token ${previous?.token}) acknowledged row ${previous?.id}, sent ${(
-        (previous?.sentMs ?? 0) - first.ackedMs
-      ).toFixed(1)} ms after ${first.server} (token ${first.token}) had acknowledged its first`,
-    );
+    if (previous !== null && previous.sentMs > first.ackedMs) {
+      const lateMs = (previous.sentMs - first.ackedMs).toFixed(1);
+      assert.fail(
+        `${previous.server} (token ${previous.token}) acknowledged row ${previous.id}, sent ${lateMs} ms after ${first.server} (token ${first.token}) had acknowledged its first`,
+      );
+    }
     previous = rows.reduce((a, b) => (b.sentMs > a.sentMs ? b : a));
   }
 }

@@ -108,7 +108,7 @@ function lay(file: Buffer, batch: Buffer, at: number, survival: Survival, random
   else if (survival === "prefix") batch.copy(file, at, 0, random.integer(0, batch.length - 1));
   else if (survival === "sectors") {
     // The medium writes sectors in any order: any set of them may be there.
-    for (let from = 0; from < batch.length; ) {
+    for (let from = 0; from < batch.length;) {
       const to = Math.min(batch.length, (Math.floor((at + from) / sectorBytes) + 1) * sectorBytes - at);
       if (random.chance(0.5)) batch.copy(file, at + from, from, to);
       from = to;

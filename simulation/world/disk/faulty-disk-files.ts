@@ -275,7 +275,7 @@ function* cuts(bytes: Buffer): Generator<number> {
 
 function sectors(write: Write): Write[] {
   const parts: Write[] = [];
-  for (let from = write.position; from < write.position + write.bytes.length; ) {
+  for (let from = write.position; from < write.position + write.bytes.length;) {
     const to = Math.min((Math.floor(from / sectorBytes) + 1) * sectorBytes, write.position + write.bytes.length);
     parts.push({ position: from, bytes: write.bytes.subarray(from - write.position, to - write.position) });
     from = to;

@@ -44,7 +44,7 @@ export function modelWalReader(
     );
   const reader: ReturnType<typeof modelWalReader> = {
     async *streamWal(timeline, from, to) {
-      for (let at = fromLsn(from); at < fromLsn(to); ) {
+      for (let at = fromLsn(from); at < fromLsn(to);) {
         const piece = await reader.readWal(timeline, toLsn(at), to);
         at += piece.length;
         yield piece;

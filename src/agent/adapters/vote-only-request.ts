@@ -15,10 +15,7 @@ export interface VoteOnlyRequest {
 
 /** The agent sends one on each line, or closes the connection to decline. */
 export type VoteOnlyReply =
-  | { readonly isTaken: true }
-  | { readonly isBusy: true }
-  | { readonly log: string }
-  | { readonly exitCode: number };
+  { readonly isTaken: true } | { readonly isBusy: true } | { readonly log: string } | { readonly exitCode: number };
 
 /**
  * The prefix of every request. It is equal in two processes of one release and one service. The agent of a

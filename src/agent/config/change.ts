@@ -47,7 +47,7 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
   // "The previous version" would mean something else after another change.
   const expected = request.base ?? (request.rollback === null ? currentVersion() : undefined);
   await waitUntil(clock, () => currentVersion() >= (expected ?? 0), catchUpMs);
-  for (const untilMs = clock.now() + retryForMs; ; ) {
+  for (const untilMs = clock.now() + retryForMs; ;) {
     const lookUp = (member: Member, command: string) => ask(context, member, command, {}, lookupTimeoutMs);
     const generated = await Promise.all(
       agentFeatures.parts.flatMap((feature) => feature.generatedConfig?.(state(), lookUp) ?? []),

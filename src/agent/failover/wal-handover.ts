@@ -123,7 +123,7 @@ export class WalTaker {
     };
     const untilMs = clock.now() + walHandoverTimeoutMs(leaseMs());
     try {
-      for (let from = action.fromLsn; compareLsn(from, endLsn) < 0; ) {
+      for (let from = action.fromLsn; compareLsn(from, endLsn) < 0;) {
         const bytes = await this.#cancellation.race(isOver, this.fetcher.read(action.source, action.offer, from));
         if (bytes === undefined || isOver()) return false;
         if (bytes.length > 0) from = await this.#write(action, from, bytes);

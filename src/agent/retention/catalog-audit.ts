@@ -12,8 +12,7 @@ import { withTimeout } from "../runtime/clock.js";
 import type { LocalSlots } from "./local-slots.js";
 
 export type AuditVerdict =
-  | { readonly kind: "sound" | "damaged" }
-  | { readonly kind: "pending"; readonly error: string | null };
+  { readonly kind: "sound" | "damaged" } | { readonly kind: "pending"; readonly error: string | null };
 
 /** How long a round waits for the first search. It continues in the background. */
 const timeoutMs = 1000;

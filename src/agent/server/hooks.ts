@@ -29,9 +29,7 @@ export interface HooksOptions extends NodeContext {
 }
 
 export type PrePromoteResult =
-  | { readonly kind: "approved" }
-  | { readonly kind: "refused"; readonly why: string }
-  | { readonly kind: "canceled" };
+  { readonly kind: "approved" } | { readonly kind: "refused"; readonly why: string } | { readonly kind: "canceled" };
 
 /** Local knowledge only, so that a node without a majority reports its role too. */
 export interface ServerCondition {

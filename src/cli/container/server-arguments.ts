@@ -66,7 +66,7 @@ function refuseManaged(place: string, { name, value }: Pick<Directive, "name" | 
 
 function parseArguments(args: readonly string[]): Record<string, string> {
   let settings: Record<string, string> = {};
-  for (const rest = [...args]; rest.length > 0; ) {
+  for (const rest = [...args]; rest.length > 0;) {
     const argument = rest.shift() ?? "";
     const [, option = "", attached = ""] = /^-(.)(.*)$/s.exec(argument) ?? [];
     const name = shortOptions[option];

@@ -57,7 +57,7 @@ function partsOf(path: string): PathPart[] {
   const parts: PathPart[] = [];
   const names = resolve(path).split("/");
   let directory = "/";
-  for (let links = 0; names.length > 0 && links <= maxLinks; ) {
+  for (let links = 0; names.length > 0 && links <= maxLinks;) {
     const entry = join(directory, names.shift() ?? "");
     const found = examine(entry);
     if (found === null) {

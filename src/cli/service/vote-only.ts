@@ -114,8 +114,7 @@ export async function voteWhileMissed(
 }
 
 type VoterExit =
-  | { readonly kind: "exited"; readonly code: number }
-  | { readonly kind: "abnormal"; readonly how: string };
+  { readonly kind: "exited"; readonly code: number } | { readonly kind: "abnormal"; readonly how: string };
 
 interface Voter {
   /** It closes when this process exits for any reason, and the agent then exits too. */

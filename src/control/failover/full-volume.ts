@@ -29,8 +29,7 @@ export function howToGiveUpRetained(candidate: string): string {
 }
 
 export type AfterFullVolume =
-  | { readonly kind: "promote"; readonly target: NodeId }
-  | { readonly kind: "wait"; readonly why: string };
+  { readonly kind: "promote"; readonly target: NodeId } | { readonly kind: "wait"; readonly why: string };
 
 /** Decides what follows when a primary that was short of WAL space has stopped. Returns null for an ordinary failover. */
 export function afterFullVolume(input: LeaderInput): AfterFullVolume | null {

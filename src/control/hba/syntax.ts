@@ -28,7 +28,7 @@ export function fieldsOf(line: string): string[][] {
 export function entriesOf(file: string, major = 14): Entry[] {
   const entries: Entry[] = [];
   const lines = file.split(/\r*\n|\r+$/);
-  for (let next = 0; next < lines.length; ) {
+  for (let next = 0; next < lines.length;) {
     const line = next + 1;
     let text = "";
     while (major >= 14 && lines[next]?.endsWith("\\")) text += lines[next++]?.slice(0, -1);

@@ -30,7 +30,7 @@ export interface StartFacts {
 
 /** The server may start when the steps have ended. */
 export function* stepsBeforeStart(facts: StartFacts): Generator<StartStep, void> {
-  for (let wasHeld = false; ; ) {
+  for (let wasHeld = false; ;) {
     const ending: Ending = yield* pass(facts, wasHeld);
     if (ending === "start") return;
     wasHeld = ending === "released";

@@ -30,8 +30,7 @@ export interface CloneRequest {
 }
 
 export type CloneSource<T> =
-  | { readonly kind: "command" | "repository" | "primary" }
-  | { readonly kind: "standby"; readonly standby: T };
+  { readonly kind: "command" | "repository" | "primary" } | { readonly kind: "standby"; readonly standby: T };
 
 const keywords: readonly string[] = ["primary", "standby", "command", "repository"];
 

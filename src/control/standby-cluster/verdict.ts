@@ -20,8 +20,7 @@ export interface Comparison {
 
 /** `restart` removes the history files of abandoned timelines. */
 export type HistoryVerdict =
-  | { readonly kind: "follow" }
-  | { readonly kind: "wait" | "restart" | "rewind" | "rebuild"; readonly why: string };
+  { readonly kind: "follow" } | { readonly kind: "wait" | "restart" | "rewind" | "rebuild"; readonly why: string };
 
 /** @param hasArchive true if a restore_command can supply WAL that the source has removed */
 export function judgeHistory({ own, target, source, shared }: Comparison, hasArchive: boolean): HistoryVerdict {

@@ -37,7 +37,7 @@ export interface Records {
 export async function scanRecords(pages: Pages, address: bigint, until?: bigint): Promise<Records> {
   const scan = new Scan(pages, false);
   let beforeLastPage = scan.records;
-  for (let at: bigint | null = address; at !== null; ) {
+  for (let at: bigint | null = address; at !== null;) {
     const before = scan.records;
     at = await scan.through(at);
     if (scan.records.end !== before.end) beforeLastPage = before;
@@ -46,7 +46,7 @@ export async function scanRecords(pages: Pages, address: bigint, until?: bigint)
   const { start, end } = scan.records;
   if (end === null) return scan.records;
   const check = new Scan(pages, true);
-  for (let at = beforeLastPage.end ?? start; at !== null && (check.records.end ?? 0n) < end; ) {
+  for (let at = beforeLastPage.end ?? start; at !== null && (check.records.end ?? 0n) < end;) {
     at = await check.through(at);
   }
   return {
@@ -80,7 +80,7 @@ export async function visitRecords(
   visitor: Visitor,
 ): Promise<bigint> {
   const scan = new Scan(pages, false, { ...visitor, endLsn });
-  for (let at = startLsn; ; ) {
+  for (let at = startLsn; ;) {
     const next = await scan.through(at);
     const end = scan.records.end ?? 0n;
     if (next === null || end > endLsn || visitor.isDone?.()) return end > at ? end : at;
@@ -255,7 +255,7 @@ export class Pages {
     if (file === null) return low;
     try {
       const header = new DataView(new ArrayBuffer(longHeaderBytes));
-      for (let high = low + segmentBytes; high - low > pageBytes; ) {
+      for (let high = low + segmentBytes; high - low > pageBytes;) {
         const middle = (low + high) / 2n;
         await file.read(header, 0, header.byteLength, Number(middle % segmentBytes));
         const isOurs = middle <= position || pageTimeline(header) === this.#timeline;

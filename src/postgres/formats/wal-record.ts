@@ -51,7 +51,7 @@ export function recordXid(record: DataView): number {
 /** Where the main data begins in a record that refers to no block. */
 function mainDataOffset(record: DataView): number {
   let at = recordHeaderBytes;
-  for (let id = 0; id < firstMainDataId; ) {
+  for (let id = 0; id < firstMainDataId;) {
     id = record.getUint8(at);
     const length = dataHeaderBytes[id];
     if (length === undefined) throw new Error("a WAL record has an unknown format");

@@ -214,7 +214,7 @@ async function bringMissingWal(
 ): Promise<void> {
   let command: string | null = null;
   useOwnArchive(restore.target);
-  for (let last = ""; ; ) {
+  for (let last = ""; ;) {
     const missing = findMissingSegment(chain());
     if (missing === null) return;
     command ??= await settingOf(restore, "restore_command");

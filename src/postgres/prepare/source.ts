@@ -229,7 +229,7 @@ export async function forceCheckpoint(client: pg.Client, dsn: string, isEnough: 
   const limitMs = stallLimitOf({});
   await withConnection(dsn, { application_name: "pg_replica prepare" }, async (requester) => {
     const written = requester.query(statement).then(() => true);
-    for (let idleMs = 0; limitMs === 0 || idleMs < limitMs; ) {
+    for (let idleMs = 0; limitMs === 0 || idleMs < limitMs;) {
       if ((await Promise.race([written, sleep(checkpointPollMs, false, { ref: false })])) || (await isEnough())) return;
       idleMs = (await client.query(checkpointerWorksSql)).rows.length > 0 ? 0 : idleMs + checkpointPollMs;
     }

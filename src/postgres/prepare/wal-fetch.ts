@@ -101,7 +101,7 @@ async function forEachPiece(client: pg.Client, part: Part, expression: string, t
 }
 
 function writeAt(file: number, position: number, bytes: Buffer): void {
-  for (let done = 0; done < bytes.length; ) done += writeSync(file, bytes, done, bytes.length - done, position + done);
+  for (let done = 0; done < bytes.length;) done += writeSync(file, bytes, done, bytes.length - done, position + done);
 }
 
 /**

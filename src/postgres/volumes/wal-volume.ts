@@ -14,6 +14,11 @@ const leastFreeInodes = 100;
  * Returns the space available to the server's user, excluding root's reserve. Free space is useless without inodes. A
  * file system that allocates inodes dynamically reports a total of 0.
  */
-export function usableBytes({ bavail, bsize, files, ffree }: Omit<StatsFs, "type" | "blocks" | "bfree">): number {
+export function usableBytes({
+  bavail,
+  bsize,
+  files,
+  ffree,
+}: Pick<StatsFs, "bavail" | "bsize" | "files" | "ffree">): number {
   return files > 0 && ffree < leastFreeInodes ? 0 : bavail * bsize;
 }

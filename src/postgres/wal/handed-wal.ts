@@ -66,7 +66,7 @@ export class HandedWal {
       throw new ServerError("SERVER_STATE", `this server already knows of a timeline after ${timeline}`);
     const pages = new Pages(this.#pgdata, control, timeline);
     await this.#remember({ timeline, endLsn });
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const at = parseLsn(fromLsn) + BigInt(done);
       const path = pages.pathOf(at);
       const offset = Number(at % pages.segmentBytes);
@@ -83,7 +83,7 @@ export class HandedWal {
 
   async #writeAndClose(file: FileHandle, bytes: Uint8Array, offset: number): Promise<void> {
     try {
-      for (let done = 0; done < bytes.length; ) {
+      for (let done = 0; done < bytes.length;) {
         done += (await file.write(bytes, done, bytes.length - done, offset + done)).bytesWritten;
       }
     } finally {

@@ -142,13 +142,13 @@ function fill(ours: Buffer, theirs: Buffer): boolean {
 }
 
 function write(to: number, bytes: Buffer, start: number): void {
-  for (let done = 0; done < bytes.length; ) done += writeSync(to, bytes, done, bytes.length - done, start + done);
+  for (let done = 0; done < bytes.length;) done += writeSync(to, bytes, done, bytes.length - done, start + done);
 }
 
 /** A short file is treated as if it were padded with zeros. */
 export function read(fd: number, start: number, end: number): Buffer {
   const bytes = Buffer.alloc(end - start);
-  for (let done = 0; done < bytes.length; ) {
+  for (let done = 0; done < bytes.length;) {
     const got = readSync(fd, bytes, done, bytes.length - done, start + done);
     if (got === 0) break;
     done += got;

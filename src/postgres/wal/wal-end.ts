@@ -136,7 +136,7 @@ export async function* streamWal(
     const file = await open(pages.pathOf(segment), "r");
     try {
       let flushed: Promise<void> | undefined;
-      for (let offset = Math.max(0, Number(start - segment)); offset < endOffset; ) {
+      for (let offset = Math.max(0, Number(start - segment)); offset < endOffset;) {
         const length = Math.min(endOffset - offset, mostBytes - (offset % control.walPageBytes));
         flushed ??= file.datasync();
         const [{ bytesRead }] = await Promise.all([file.read(buffer, 0, length, offset), flushed]);

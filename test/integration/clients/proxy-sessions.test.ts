@@ -146,7 +146,7 @@ scenario("among many proxies, whose polls stay open, a proxy keeps reading from 
   const settings = readControllerSettings(proxy.directory) ?? assert.fail("no settings");
   let [isOver, signs] = [false, 0];
   const imitate = async (agent: string, name: string) => {
-    for (let revision = ""; !isOver; ) {
+    for (let revision = ""; !isOver;) {
       const count = () => void (name === "other0" && signs++);
       const route = await pollRoute(agent, settings, { name, revision, state: "serving" }, count).catch(() =>
         sleep(250),

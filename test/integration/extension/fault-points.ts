@@ -6,12 +6,7 @@ import { own, pgConfig } from "../../harness/installation.js";
 import { type FakeAgentServer, waitForMessage } from "./server.js";
 
 export type FaultPoint =
-  | "statement_checked"
-  | "cancel_held"
-  | "before_check"
-  | "after_check"
-  | "after_commit"
-  | "before_answer";
+  "statement_checked" | "cancel_held" | "before_check" | "after_check" | "after_commit" | "before_answer";
 
 const DIRECTORY = "pg_replica_fault_injection";
 

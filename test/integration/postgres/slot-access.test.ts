@@ -56,7 +56,7 @@ test("a search across a timeline switch finds removed catalog rows, and ignores 
 
 test("snapshots are read back from the WAL, also across segments, and other content is rejected", async () => {
   const segmentOf = (lsn: string) => parseLsn(lsn) >> 24n;
-  for (let hasCrossed = false; !hasCrossed; ) {
+  for (let hasCrossed = false; !hasCrossed;) {
     const snapshot = randomBytes(1024 * 1024 - 3).toString("hex");
     const logged = await access.logSnapshot(snapshot);
     const listing = await access.list();

@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { ServerAccess } from "../../../src/postgres/access/types.js";
 import { createWorkerAccess } from "../../../src/postgres/access/worker-access.js";
 import { Configurator } from "../../../src/postgres/config/configure.js";
@@ -113,7 +113,7 @@ test("parameters reach the SQL worker unchanged, whatever the database's setting
   await assert.rejects(sql.query("SELECT 1 / 0"), { sqlState: "22012" });
   const text = fc.string({ unit: fc.constantFrom("'", "\\", '"', "$1", "$&", "\n", ",", "{", "NULL", "é", " ") });
   await fc.assert(
-    fc.asyncProperty(text, fc.array(fc.option(text)), async (one, many) => {
+    fc.property(text, fc.array(fc.option(text)), async (one, many) => {
       const rows = await sql.query("SELECT $1::text AS one, $2::text[] AS many, '$1\\' AS fixed", [one, many]);
       assert.deepEqual(rows, [{ one, many, fixed: "$1\\" }]);
     }),

@@ -47,7 +47,7 @@ export function fillDisk(path: string): void {
   mkdirSync(dirname(path), { recursive: true });
   const file = openSync(path, "w");
   try {
-    for (let bytes = 1 << 20; bytes > 0; ) {
+    for (let bytes = 1 << 20; bytes > 0;) {
       try {
         writeSync(file, Buffer.alloc(bytes));
       } catch (error) {

@@ -102,5 +102,5 @@ for (const command of ["view", "check"]) {
 
 process.on("disconnect", () => process.exit(1));
 await sleep(target.durationMs);
-for (const untilMs = performance.now() + 60_000; unanswered.size > 0 && performance.now() < untilMs; ) await sleep(100);
+for (const untilMs = performance.now() + 60_000; unanswered.size > 0 && performance.now() < untilMs;) await sleep(100);
 process.send?.([...unanswered], () => process.exit(0));

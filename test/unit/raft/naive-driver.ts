@@ -96,10 +96,10 @@ export class NaiveCluster {
   }
 
   run(durationMs: number): void {
-    for (const endMs = this.nowMs + durationMs; this.nowMs < endMs; ) {
+    for (const endMs = this.nowMs + durationMs; this.nowMs < endMs;) {
       this.nowMs += 20;
       for (const { node } of this.#machines.values()) node?.tick(this.nowMs);
-      for (let quiet = false; !quiet; ) quiet = this.#pump();
+      for (let quiet = false; !quiet;) quiet = this.#pump();
     }
   }
 

@@ -181,7 +181,7 @@ export class Network {
 
   /** Lets time pass in steps, each followed by everything that comes of it. */
   run(durationMs: number, stepMs = 50): void {
-    for (const end = this.now + durationMs; this.now < end; ) {
+    for (const end = this.now + durationMs; this.now < end;) {
       this.now += stepMs;
       for (const machine of this.machines.values()) if (machine.up) machine.node.tick(this.now);
       this.settle();

@@ -1,7 +1,7 @@
 /** Properties of the pure parts, against brute force and small models. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   type Configuration,
   ConfigurationChangeError,
@@ -44,8 +44,8 @@ const acknowledgements = fc
   .array(fc.tuple(id, fc.integer({ min: 0, max: 1_000_000 })), { maxLength: 12 })
   .map((pairs) => new Map(pairs));
 
-test("R9, R32: the committed index is what a majority of each half has acknowledged", () => {
-  fc.assert(
+test("R9, R32: the committed index is what a majority of each half has acknowledged", async () => {
+  await fc.assert(
     fc.property(anyConfiguration, acknowledgements, (config, acked) => {
       const halves = [config.voters, ...(config.votersOutgoing.length > 0 ? [config.votersOutgoing] : [])];
       const expected = Math.min(...halves.map((half) => bruteForce(half, acked)));
@@ -54,9 +54,9 @@ test("R9, R32: the committed index is what a majority of each half has acknowled
   );
 });
 
-test("R32: an election is won by a majority of each half, and lost when some half can no longer give one", () => {
+test("R32: an election is won by a majority of each half, and lost when some half can no longer give one", async () => {
   const votes = fc.array(fc.tuple(id, fc.boolean()), { maxLength: 12 }).map((pairs) => new Map(pairs));
-  fc.assert(
+  await fc.assert(
     fc.property(anyConfiguration, votes, (config, given) => {
       const halves = [config.voters, ...(config.votersOutgoing.length > 0 ? [config.votersOutgoing] : [])];
       const count = (half: readonly number[], vote: boolean) =>
@@ -68,9 +68,9 @@ test("R32: an election is won by a majority of each half, and lost when some hal
   );
 });
 
-test("R32: two majorities of one configuration, joint or not, always overlap", () => {
+test("R32: two majorities of one configuration, joint or not, always overlap", async () => {
   const small = fc.uniqueArray(fc.integer({ min: 1, max: 5 }), { minLength: 1, maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(small, small, (voters, votersOutgoing) => {
       const config = { ...emptyConfiguration, voters, votersOutgoing };
       const winning = subsets([1, 2, 3, 4, 5]).filter(
@@ -114,8 +114,8 @@ function refusesChange(change: () => unknown): void {
   assert.throws(change, ConfigurationChangeError);
 }
 
-test("R32: a single-server change moves at most one voter, and its majorities overlap the old ones", () => {
-  fc.assert(
+test("R32: a single-server change moves at most one voter, and its majorities overlap the old ones", async () => {
+  await fc.assert(
     fc.property(settled, operations, (config, ops) => {
       const expected = afterwards(config, ops);
       const apart = expected?.voters.filter((voter) => !config.voters.includes(voter)).length ?? 0;
@@ -136,8 +136,8 @@ test("R32: a single-server change moves at most one voter, and its majorities ov
   );
 });
 
-test("R32: entering and leaving a joint configuration applies its operations, and demoted voters vote until it is left", () => {
-  fc.assert(
+test("R32: entering and leaving a joint configuration applies its operations, and demoted voters vote until it is left", async () => {
+  await fc.assert(
     fc.property(settled, operations, fc.boolean(), (config, ops, autoLeave) => {
       const expected = afterwards(config, ops);
       if (expected === null) {
@@ -165,8 +165,8 @@ const terms = fc.array(fc.integer({ min: 1, max: 4 }), { maxLength: 8 }).map((li
 const entriesOf = (list: readonly number[], from = 1): Entry[] =>
   list.map((term, i) => ({ type: "noop", term, index: from + i }));
 
-test("R11, R18: the log matches an array model, truncates only at the first conflict and compares by its last entry", () => {
-  fc.assert(
+test("R11, R18: the log matches an array model, truncates only at the first conflict and compares by its last entry", async () => {
+  await fc.assert(
     fc.property(terms, terms, fc.nat(8), (own, theirs, at) => {
       const log = new RaftLog({
         ...emptyState(votersOf(1)),
@@ -195,9 +195,9 @@ test("R11, R18: the log matches an array model, truncates only at the first conf
   );
 });
 
-test("R33: the configuration in force is the last one of the log, whatever is appended, cut off or compacted", () => {
+test("R33: the configuration in force is the last one of the log, whatever is appended, cut off or compacted", async () => {
   const batches = fc.array(fc.record({ keep: fc.nat(6), config: fc.boolean() }), { maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(batches, (steps) => {
       const node = createRaftNode(optionsFor(1, emptyState(votersOf(1, 2, 3)), () => 0));
       let model: Array<{ term: number; config: Configuration | null }> = [];

@@ -1,7 +1,7 @@
 /** Random calls on one node's surface, with valid messages of a modelled cluster and in every legal order. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { MalformedMessageError, validateMessage } from "../../../src/raft/index.js";
 import { LoneNode } from "./lone-node.js";
 
@@ -119,9 +119,9 @@ const calls = [
   call("repeat", [fc.nat(200)], (real, [at]) => real.repeat(n(at))),
 ];
 
-test("R1 to R8, R12, R29: in any sequence of calls, the node keeps the rules and never throws", () => {
+test("R1 to R8, R12, R29: in any sequence of calls, the node keeps the rules and never throws", async () => {
   const numRuns = Number(process.env.RAFT_MODEL_RUNS ?? 400);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(), fc.commands(calls, { maxCommands: 120, size: "max" }), (seed, commands) => {
       fc.modelRun(() => ({ model: {}, real: new LoneNode(seed) }), commands);
     }),
@@ -156,8 +156,8 @@ const malformed = fc.oneof(
   ),
 );
 
-test("R53, R61, R64: invalid input is rejected as malformed, and a valid message is copied unchanged", () => {
-  fc.assert(
+test("R53, R61, R64: invalid input is rejected as malformed, and a valid message is copied unchanged", async () => {
+  await fc.assert(
     fc.property(malformed, (value) => {
       let message: unknown;
       try {

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { checkExpiry } from "../../../src/agent/adapters/readiness-probes.js";
 import { unable } from "../../../src/control/values/unable.js";
 import { requestEnrollment } from "../../../src/transport/enrollment.js";
@@ -48,7 +48,7 @@ async function enrollingNode(t: TestContext, tls: TlsFiles) {
   return { received, port: node.port, address: `127.0.0.1:${node.port}` };
 }
 
-test("a token survives line wrapping, and any truncation or changed character is detected", () => {
+test("a token survives line wrapping, and any truncation or changed character is detected", async () => {
   const contents = { secret: "ab".repeat(20), caHash: sha256("ca"), addresses: ["[fd00::1]:7400", "db.example:1"] };
   const token = formatJoinToken(contents);
   const property = fc.property(fc.nat(token.length - 1), fc.constantFrom(..."Aa0-_+=."), (at, typo) => {
@@ -56,7 +56,7 @@ test("a token survives line wrapping, and any truncation or changed character is
     assert.equal(parseJoinToken(token.slice(0, at)), null);
     if (token[at] !== typo) assert.equal(parseJoinToken(token.slice(0, at) + typo + token.slice(at + 1)), null);
   });
-  fc.assert(property, { seed: 1, numRuns: 500 });
+  await fc.assert(property, { seed: 1, numRuns: 500 });
 });
 
 test("certificates cover any kind of address, tolerate clock skew, and take no other names", async (t) => {

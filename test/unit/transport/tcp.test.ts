@@ -438,10 +438,10 @@ it("createTransport sends nothing and fails nothing without connections", () => 
     reconnectMaxMs: 1,
     events: {
       onRaft: () => assert.fail(),
-      onApp: assert.fail,
-      onRpc: assert.fail,
+      onApp: () => assert.fail(),
+      onRpc: () => assert.fail(),
       onDisconnect: () => assert.fail(),
-      onProblem: assert.fail,
+      onProblem: () => assert.fail(),
     },
   });
   transport.sendRaft(heartbeat(1));

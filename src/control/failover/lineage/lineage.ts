@@ -28,8 +28,7 @@ export interface Branch {
 }
 
 export type LineageVerdict =
-  | { readonly kind: "follow" }
-  | { readonly kind: "rewind" | "rebuild"; readonly why: string };
+  { readonly kind: "follow" } | { readonly kind: "rewind" | "rebuild"; readonly why: string };
 
 /**
  * Returns why a rejoin requested under `ordered` must not use a primary whose data carries `marker`, or null. The node

@@ -41,7 +41,7 @@ export function cascadeUpstream(input: CascadeInput): Member | undefined {
 /** Follows the tags upwards, nearest first. The primary's tag is ignored, and so is that of the lowest ID in a ring. */
 function ancestorsOf(state: ControlState, member: Member): Member[] {
   const chain = [member];
-  for (let last = member; last.id !== currentHolder(state); ) {
+  for (let last = member; last.id !== currentHolder(state);) {
     const next = state.members.findLast(({ name }) => name === last.tags.replicatefrom);
     if (next === undefined) break;
     if (chain.includes(next)) {

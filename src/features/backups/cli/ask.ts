@@ -12,7 +12,7 @@ const silencesInRow = 3;
  */
 export async function untilAnswered<T>(request: (ticket: string) => Promise<T>): Promise<T> {
   const ticket = randomUUID();
-  for (let silent = 0; ; ) {
+  for (let silent = 0; ;) {
     try {
       return await request(ticket);
     } catch (error) {

@@ -138,7 +138,7 @@ async function surveyOn(
   // Each node makes several connections, and an SFTP server limits those.
   const width = settings.options["repo1-type"] === "sftp" ? 1 : nodes.length;
   const surveys: Survey[] = [];
-  for (const left = [...nodes]; left.length > 0; )
+  for (const left = [...nodes]; left.length > 0;)
     surveys.push(...(await allInOrder(left.splice(0, width).map(surveyNode))));
   return surveys[0] as Survey;
 }

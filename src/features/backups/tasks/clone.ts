@@ -123,7 +123,7 @@ async function fetchArchivedWal(repository: Repository, plan: RestorePlan, optio
     log(`fetching ${names.length} WAL segments from the archive`);
     const fetch = (name: string) =>
       pgbackrest(repository, [`--pg1-path=${directory}`, "archive-get", name, join(walDirectory, name)], { lockFd });
-    for (const width = parallelFetches(optionsOf(repository)); names.length > 0; )
+    for (const width = parallelFetches(optionsOf(repository)); names.length > 0;)
       await allInOrder(names.splice(0, width).map(fetch));
   }
 }

@@ -59,7 +59,7 @@ const permitMs = 90_000;
 
 /** Like the archiver, writes nothing under a timeline's name until the agent permits it. @throws BackupError */
 export async function awaitChosen({ server }: BackupNode, timeline: number, signal: AbortSignal): Promise<void> {
-  for (const deadline = new Deadline(permitMs); chosenTimeline(server.pgdata) < timeline; ) {
+  for (const deadline = new Deadline(permitMs); chosenTimeline(server.pgdata) < timeline;) {
     if (deadline.passed) {
       const hint = 'Run "pg_replica doctor" for the cause.';
       throw new BackupError("backup-failed", `this server may not archive timeline ${timeline} yet`, hint);

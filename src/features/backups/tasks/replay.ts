@@ -102,7 +102,7 @@ export class Replay {
       this.#options.objects ?? (await objectsIn(this.#repository, this.#plan, { signal }));
     const command = installFetchScript(this.#repository, directory, bindir, this.#plan.timeline);
     writeFileSync(join(directory, "recovery.signal"), "");
-    for (let recorded = await recordedSettings(directory, bindir); ; ) {
+    for (let recorded = await recordedSettings(directory, bindir); ;) {
       const server = this.#start({ ...recorded, restore_command: command }, databases);
       try {
         const hasOpened = await server.opens();

@@ -145,7 +145,7 @@ export class TableScan {
   async #allMismatches(first: Reading, awaitsReplay: boolean): Promise<Piece[]> {
     const all: Piece[] = [];
     const mayRetry = this.nodes.retries();
-    for (let reading = first; ; ) {
+    for (let reading = first; ;) {
       const { mismatches, divided, failed } = reading;
       all.push(...mismatches);
       const unread = failed.map(({ piece }) => piece);
@@ -264,7 +264,7 @@ function batches(pieces: readonly Piece[], limit: number): Piece[][] {
   const groups: Piece[][] = [];
   let room = 0;
   for (const { table, ranges } of pieces) {
-    for (let at = 0; at < ranges.length; ) {
+    for (let at = 0; at < ranges.length;) {
       if (room === 0) {
         groups.push([]);
         room = limit;

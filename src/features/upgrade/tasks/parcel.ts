@@ -36,7 +36,7 @@ function* cut(header: Buffer, pgdata: string, manifest: Manifest): Generator<Buf
     if (size === 0) continue;
     const file = openSync(join(pgdata, path), "r");
     try {
-      for (let left = size; left > 0; ) {
+      for (let left = size; left > 0;) {
         const count = readSync(file, part, used, Math.min(left, partBytes - used), null);
         if (count === 0) throw new Error(`file "${path}" has shrunk`);
         left -= count;
@@ -102,7 +102,7 @@ export async function openParcel(fetch: FetchPart, systemIdentifier: string): Pr
   let requested = 0;
   let part: Buffer = Buffer.alloc(0);
   async function* read(size: number): AsyncGenerator<Buffer> {
-    for (let left = size; left > 0; ) {
+    for (let left = size; left > 0;) {
       while (ahead.length < window && requested < index.digests.length) {
         const next = unpack(++requested);
         // The error is thrown when this part's turn comes.

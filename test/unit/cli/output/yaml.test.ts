@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { parse } from "yaml";
 import { yaml } from "../../../../src/cli/output/yaml.js";
 
@@ -23,9 +23,9 @@ const lookalikes = [
   "a ",
 ];
 
-test("YAML 1.1 and 1.2 parsers both read the original value", () => {
+test("YAML 1.1 and 1.2 parsers both read the original value", async () => {
   const text = fc.oneof(fc.constantFrom(...lookalikes), fc.string({ unit: "binary" }), fc.string());
-  fc.assert(
+  await fc.assert(
     fc.property(fc.dictionary(text, fc.oneof(text, fc.jsonValue())), (value) => {
       for (const version of ["1.1", "1.2"] as const) {
         assert.equal(JSON.stringify(parse(yaml(value), { version })), JSON.stringify(value));

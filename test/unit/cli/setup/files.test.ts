@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { formatEnvironment, parseEnvironment } from "../../../../src/cli/setup/layout.js";
 import { withReplicationRules } from "../../../../src/cli/setup/node-flags.js";
 import { withHbaLines } from "../../../../src/postgres/config/settings.js";
 
-test("values in an environment file are read back unchanged, also by a shell", () => {
-  const values = fc.sample(fc.string({ unit: fc.constantFrom(..."a /\\\"'$`#=é") }), { seed: 1, numRuns: 200 });
+test("values in an environment file are read back unchanged, also by a shell", async () => {
+  const values = await fc.sample(fc.string({ unit: fc.constantFrom(..."a /\\\"'$`#=é") }), { seed: 1, numRuns: 200 });
   const variables = Object.fromEntries(values.map((value, index) => [`V${index}`, value]));
   const text = formatEnvironment(variables);
   assert.deepEqual(parseEnvironment(text), variables);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { BlockList, isIP, SocketAddress } from "node:net";
@@ -260,7 +260,7 @@ test("an IPv4 address inside an IPv6 address keeps its place and family", () => 
   assert.equal(formatNetwork(networkBits("::ffff:10.0.0.1/120") ?? ""), "0:0:0:0:0:ffff:a00:0/120");
 });
 
-test("an address is accepted and read exactly as by Node.js", () => {
+test("an address is accepted and read exactly as by Node.js", async () => {
   const group = fc.constantFrom("0", "1", "a", "FFFF", "0001", "ab", "", "", "00001", "1.2.3.4", "01.2.3.4", "1.2.3");
   const text = fc.array(group, { minLength: 1, maxLength: 10, size: "max" }).map((groups) => groups.join(":"));
   const agrees = (address: string) => {
@@ -268,5 +268,5 @@ test("an address is accepted and read exactly as by Node.js", () => {
     assert.equal(bits !== null, isIP(address) !== 0);
     if (bits !== null) assert.equal(canonical(formatNetwork(bits).replace(/\/.*/, "")), canonical(address));
   };
-  fc.assert(fc.property(text, agrees), { seed: 1, numRuns: 20_000 });
+  await fc.assert(fc.property(text, agrees), { seed: 1, numRuns: 20_000 });
 });

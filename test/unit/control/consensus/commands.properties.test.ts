@@ -1,7 +1,7 @@
 /** Commands of every kind in any order: applying them is total, the same everywhere, and keeps the set's invariants. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decodeCommand, decodeState, encodeCommand, encodeState } from "../../../../src/control/consensus/codec.js";
 import { applyCommand } from "../../../../src/control/consensus/state.js";
 import { ControlError } from "../../../../src/control/errors.js";
@@ -182,9 +182,9 @@ const run = fc.array(fc.record({ body: bodies, strays: fc.nat(9).map((one) => on
 });
 
 // Tests invariant same-state-everywhere.
-test("random commands never throw, apply identically on every node and preserve the set's invariants", () => {
+test("random commands never throw, apply identically on every node and preserve the set's invariants", async () => {
   const reached = new Map<string, number>();
-  fc.assert(
+  await fc.assert(
     fc.property(run, (steps) => {
       let { state } = newCluster(["a", "b", "c", "d"]);
       let [term, index] = [1, 10];
@@ -212,8 +212,8 @@ test("random commands never throw, apply identically on every node and preserve 
   }
 });
 
-test("before the bootstrap every other command is refused in the same way", () => {
-  fc.assert(
+test("before the bootstrap every other command is refused in the same way", async () => {
+  await fc.assert(
     fc.property(bodies, (body) => {
       fc.pre(body.type !== "bootstrap");
       const state = emptyControlState();
@@ -237,9 +237,11 @@ function decodes(decode: (data: Uint8Array) => unknown, data: Uint8Array, code: 
   }
 }
 
-test("invalid bytes, arbitrary JSON and commands with a corrupted field are rejected", () => {
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), (data) => void decodes(decodeCommand, data, "bad-command")));
-  fc.assert(
+test("invalid bytes, arbitrary JSON and commands with a corrupted field are rejected", async () => {
+  await fc.assert(
+    fc.property(fc.uint8Array({ maxLength: 60 }), (data) => void decodes(decodeCommand, data, "bad-command")),
+  );
+  await fc.assert(
     fc.property(fc.json(), (json) => {
       const data = new TextEncoder().encode(json);
       assert.equal(decodes(decodeCommand, data, "bad-command"), false);
@@ -247,7 +249,7 @@ test("invalid bytes, arbitrary JSON and commands with a corrupted field are reje
     }),
   );
   const junk = fc.constantFrom<unknown>(undefined, null, -1, 1.5, "x", [], {}, true, 2 ** 60, "9/9/9");
-  fc.assert(
+  await fc.assert(
     fc.property(bodies, fc.nat(20), junk, (body, at, value) => {
       const command: Record<string, unknown> = { ...body, atMs: 1, by: "a" };
       const keys = Object.keys(command);

@@ -308,8 +308,8 @@ const legalNext: Readonly<Record<string, readonly string[]>> = {
 };
 
 // Tests invariant one-holder.
-test("random commands keep the invariants: one holder a token, tokens grow, phases are legal, apply is deterministic", () => {
-  fc.assert(
+test("random commands keep the invariants: one holder a token, tokens grow, phases are legal, apply is deterministic", async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 120 }), (steps) => {
       let { state } = newCluster(["a", "b"]);
       const holders = new Map<string, number>();

@@ -14,9 +14,9 @@ function leading(elapsedMs = 0, electedAtMs = 0, term = 5): LeaseGrantor {
   return grantor;
 }
 
-test("the wait exceeds the lease by the maximum clock drift", () => {
+test("the wait exceeds the lease by the maximum clock drift", async () => {
   assert.equal(leaseTimings(leaseMs).waitOutMs, waitMs);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 500, max: 600_000 }), (d) => {
       const { waitOutMs, electionTimeoutMs, renewEveryMs, heartbeatIntervalMs } = leaseTimings(d);
       // W on the fastest grantor's clock is at least D on the slowest holder's.

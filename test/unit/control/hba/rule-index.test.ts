@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { findDrift } from "../../../../src/control/config/drift.js";
 import { decidingRules } from "../../../../src/control/hba/clients.js";
 import { RuleIndex } from "../../../../src/control/hba/rule-index.js";
 import { countingReads, parseRules, patternsFor } from "../../features/proxy/rule-text.js";
 
-test("the candidates include every rule that matches a login, in the order of the file", () => {
+test("the candidates include every rule that matches a login, in the order of the file", async () => {
   const fields = [
     "host",
     "all a b c d a,b replication sameuser samerole /^[ab]",
@@ -34,7 +34,7 @@ test("the candidates include every rule that matches a login, in the order of th
     const query = { user: login.user, database: login.database ?? "replication", network: login.address };
     assert.deepEqual(new RuleIndex(rules).candidates(query).filter(matches), rules.filter(matches));
   });
-  fc.assert(property, { seed: 20_270_104, numRuns: 300 });
+  await fc.assert(property, { seed: 20_270_104, numRuns: 300 });
 });
 
 test("the work of comparing two nodes' rules grows only linearly with their number", () => {

@@ -1,7 +1,7 @@
 import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decodeCommand, decodeState, encodeCommand, encodeState } from "../../../../src/control/consensus/codec.js";
 import { applyCommand } from "../../../../src/control/consensus/state.js";
 import type { ControlState } from "../../../../src/control/state/control-state.js";
@@ -25,7 +25,7 @@ function cluster(): (body: CommandBody, atMs?: number) => string {
 const create = (hash: string, uses = 1): CommandBody => ({ type: "createJoinToken", hash, uses, expiresMs: 100 });
 const claim = (hash: string, machine: string): CommandBody => ({ type: "claimJoinToken", hash, machine, node: "n" });
 
-test("a token admits its first claimants, repeatedly, until it expires or is revoked", () => {
+test("a token admits its first claimants, repeatedly, until it expires or is revoked", async () => {
   const event = fc.tuple(fc.constantFrom("m1", "m2", "m3", "m4", "m5", "create", "revoke"), fc.nat(110));
   const property = fc.property(fc.integer({ min: 1, max: 3 }), fc.array(event, { maxLength: 20 }), (uses, events) => {
     const apply = cluster();
@@ -45,7 +45,7 @@ test("a token admits its first claimants, repeatedly, until it expires or is rev
       else assert.equal(apply(claim("t", what), atMs), expected(what, atMs));
     }
   });
-  fc.assert(property, { seed: 1, numRuns: 200 });
+  await fc.assert(property, { seed: 1, numRuns: 200 });
 });
 
 test("the number of tokens is bounded, and only spent ones are evicted", () => {

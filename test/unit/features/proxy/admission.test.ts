@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decidingRules } from "../../../../src/control/hba/clients.js";
 import { networkContains } from "../../../../src/control/hba/network.js";
 import { clientVerdicts } from "../../../../src/features/proxy/state/admission.js";
@@ -335,16 +335,16 @@ function resolvedIn({ lines, named, inDomain, member }: World): RouteRule[] {
 
 const seeded = { seed: 20_270_102, numRuns: 1000 };
 
-test("an admitted client could make each of the proxy's logins directly, whether or not the node has resolved the rules", () => {
+test("an admitted client could make each of the proxy's logins directly, whether or not the node has resolved the rules", async () => {
   const holds = (world: World) =>
     [parseRules(world.lines), resolvedIn(world)].every((rules) => verdict(rules) !== "admitted") || !wouldGain(world);
-  fc.assert(fc.property(anyWorld, holds), seeded);
+  await fc.assert(fc.property(anyWorld, holds), seeded);
 });
 
-test("a client is refused for a gain only if it has one, unless a rule names a domain", () => {
+test("a client is refused for a gain only if it has one, unless a rule names a domain", async () => {
   const holds = ({ lines, ...rest }: World) => {
     const world = { ...rest, lines: lines.filter((line) => !line.includes(".domain")) };
     return verdict(resolvedIn(world)) !== "gains" || wouldGain(world);
   };
-  fc.assert(fc.property(anyWorld, holds), seeded);
+  await fc.assert(fc.property(anyWorld, holds), seeded);
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import * as v from "valibot";
 import { pollSchema } from "../../../../src/features/proxy/agent/report.js";
 import { Roster } from "../../../../src/features/proxy/agent/roster.js";
@@ -11,7 +11,7 @@ import { steadyCluster } from "../../control/fixtures.js";
 const parse = (report: object) => v.parse(pollSchema, { digest: "key", name: "p", ...report });
 const withProblems = (problems: object[]) => parse({ checked: { id: 1, problems } }).checked?.problems ?? [];
 
-test("a proxy's text keeps its words, but nothing that a terminal acts on or jsonb rejects", () => {
+test("a proxy's text keeps its words, but nothing that a terminal acts on or jsonb rejects", async () => {
   const [{ problem, fix } = assert.fail()] = withProblems([
     { level: "error", problem: "no\0login:\r\n\u001b[2Jé\u009b\u202e", fix: `${"x".repeat(599)}😀` },
   ]);
@@ -24,7 +24,7 @@ test("a proxy's text keeps its words, but nothing that a terminal acts on or jso
     assert.doesNotMatch(one.problem + one.fix, /[\p{Cc}\p{Cs}]/u);
     assert(one.problem.length <= 600);
   });
-  fc.assert(property, { seed: 1, numRuns: 100 });
+  await fc.assert(property, { seed: 1, numRuns: 100 });
 });
 
 test("a report has a limited number of problems, and addresses that are no addresses are left out", () => {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { patienceMs } from "../../../../src/features/proxy/state/outage.js";
 import {
   holdLimitMs,
@@ -163,7 +163,7 @@ test("no client is refused during a planned pause, and the usual wait follows it
   }
 });
 
-test("after any answers, silence ends in an error, and the target never returns to an older primary", () => {
+test("after any answers, silence ends in an error, and the target never returns to an older primary", async () => {
   const status = fc.constantFrom("open", "drain", "hold");
   const answer = fc.tuple(fc.constantFrom("a", "b", "c"), fc.nat(5), status, fc.boolean(), fc.nat(4000));
   const property = fc.property(fc.array(answer), (answers) => {
@@ -179,7 +179,7 @@ test("after any answers, silence ends in an error, and the target never returns 
     table.goal(now + writableForMs);
     assert.match(table.goal(now + writableForMs + patienceMs).refusal ?? "", /cannot reach any node/);
   });
-  fc.assert(property, { seed: 1 });
+  await fc.assert(property, { seed: 1 });
 });
 
 test("a pooler returns to an older primary only if a majority has, as after a restore from snapshots", () => {

@@ -3,7 +3,7 @@ import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
 import { after, describe, it } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   ConninfoError,
   describeConninfo,
@@ -89,10 +89,10 @@ describe("keyword/value connection strings", () => {
     }
   });
 
-  it("reads back exactly what it writes", () => {
+  it("reads back exactly what it writes", async () => {
     const value = fc.string({ unit: "grapheme" }).filter((text) => !text.includes("\0"));
     const pairs = fc.dictionary(fc.constantFrom("host", "user", "password", "dbname", "options", "sslmode"), value);
-    fc.assert(
+    await fc.assert(
       fc.property(pairs, (parameters) => {
         const map = new Map(Object.entries(parameters));
         assert.deepEqual(parseConninfo(formatConninfo(map)), map);
@@ -100,7 +100,7 @@ describe("keyword/value connection strings", () => {
     );
   });
 
-  it("parses any text or reports the position of the error", () => {
+  it("parses any text or reports the position of the error", async () => {
     const piece = fc.constantFrom(
       "host",
       "=",
@@ -120,7 +120,7 @@ describe("keyword/value connection strings", () => {
       "&",
       ",",
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(piece).map((pieces) => pieces.join("")),
         (text) => {
@@ -169,9 +169,9 @@ describe("connection URIs", () => {
     assert.equal(failure("postgresql://a/b?%00=1").position, 18);
   });
 
-  it("decodes the parts that were encoded", () => {
+  it("decodes the parts that were encoded", async () => {
     const part = fc.string({ unit: "grapheme", minLength: 1 }).filter((text) => !text.includes("\0"));
-    fc.assert(
+    await fc.assert(
       fc.property(part, part, part, (user, password, dbname) => {
         const [u, p, d] = [user, password, dbname].map(encodeURIComponent);
         assert.deepEqual(parsed(`postgresql://${u}:${p}@h:1/${d}`), { user, password, host: "h", port: "1", dbname });

@@ -13,7 +13,7 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, beforeEach, describe, it } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   checkServerSettings,
   clearPrimaryConninfo,
@@ -44,12 +44,12 @@ describe("settings in a configuration file", () => {
     assert.equal(changeSettings(text, { "a.b": null }), "include 'x.conf'\n\n# end");
   });
 
-  it("writes each setting exactly once, however often it is applied", () => {
+  it("writes each setting exactly once, however often it is applied", async () => {
     const values = fc.dictionary(
       fc.constantFrom("port", "a.b", "work_mem"),
       fc.string().filter((s) => !s.includes("\0")),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(values, values, (first, second) => {
         const once = changeSettings(changeSettings("", first), second);
         assert.equal(changeSettings(once, second), once);
@@ -101,8 +101,8 @@ describe("the node's own configuration", () => {
 });
 
 describe("the operator's own text", () => {
-  it("survives byte for byte, in any encoding", () => {
-    fc.assert(
+  it("survives byte for byte, in any encoding", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         const names = ["postgresql.conf", "postgresql.auto.conf", "pg_replica.conf", "pg_hba.conf"];
         const original = Buffer.concat([Buffer.from("search_path = 'b\xfcro' # \xa0\x85\r\n", "latin1"), bytes]);
@@ -118,9 +118,9 @@ describe("the operator's own text", () => {
     );
   });
 
-  it("is read back as the one value that was written", () => {
+  it("is read back as the one value that was written", async () => {
     const values = fc.string({ unit: fc.constantFrom(..."'\\\n\r#= n7é\u2028") });
-    fc.assert(
+    await fc.assert(
       fc.property(values, (value) => {
         assert.deepEqual([...parseSettings(changeSettings("A.b'old'\r\n", { "a.b": value }))], [["a.b", value]]);
       }),

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Injector } from "../../../../simulation/engine/injector.js";
 import { UsageError } from "../../../../simulation/runner/arguments.js";
 import { type Failing, shrinkReport } from "../../../../simulation/runner/report.js";
@@ -15,7 +15,7 @@ describe("ddmin", () => {
   test("finds exactly the items that a failure needs, and leaves no other one in", async () => {
     const lists = fc.uniqueArray(fc.integer({ min: 0, max: 60 }), { maxLength: 40 });
     await fc.assert(
-      fc.asyncProperty(lists, fc.infiniteStream(fc.boolean()), async (items, coin) => {
+      fc.property(lists, fc.iterator(fc.boolean(), { minLength: 40 }), async (items, coin) => {
         const needed = new Set(items.filter(() => coin.next().value === true).slice(0, 4));
         const kept = await ddmin(items, async (some) => [...needed].every((item) => some.includes(item)));
         assert.deepEqual(

@@ -8,9 +8,7 @@ export const maintenanceMs = 450;
 const pollMs = 20;
 
 type Count =
-  | `cl_${"active" | "waiting"}`
-  | `sv_${"active" | "idle" | "used" | "tested" | "login"}`
-  | `maxwait${"" | "_us"}`;
+  `cl_${"active" | "waiting"}` | `sv_${"active" | "idle" | "used" | "tested" | "login"}` | `maxwait${"" | "_us"}`;
 export type Pool = Readonly<Record<"database" | "user" | "pool_mode", string> & Record<Count, string | number>>;
 
 /** Version 1.24 has renamed reserve_pool. */

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { acksFor, neededPositions } from "../../../../../src/control/durability/rules.js";
 import type { NodeAction } from "../../../../../src/control/failover/decisions.js";
 import { decideLeader } from "../../../../../src/control/failover/leader.js";
@@ -29,8 +29,8 @@ function subsets(ids: readonly number[], count: number): number[][] {
 const shape = fc.record({ data: fc.integer({ min: 1, max: 7 }), witnesses: fc.integer({ min: 0, max: 3 }) });
 const ids = (count: number) => Array.from({ length: count }, (_, at) => at + 1);
 
-test("F1: any N - k members of a synchronous set include a node with each acknowledged commit, but N - k - 1 may not", () => {
-  fc.assert(
+test("F1: any N - k members of a synchronous set include a node with each acknowledged commit, but N - k - 1 may not", async () => {
+  await fc.assert(
     fc.property(shape, fc.nat(), ({ data, witnesses }, pick) => {
       const members = ids(data);
       const acks = acksFor(ids(data + witnesses), members);
@@ -44,8 +44,8 @@ test("F1: any N - k members of a synchronous set include a node with each acknow
   );
 });
 
-test("the computed k lets a majority of the voters decide an election, unless k is clamped to 1 or N - 1", () => {
-  fc.assert(
+test("the computed k lets a majority of the voters decide an election, unless k is clamped to 1 or N - 1", async () => {
+  await fc.assert(
     fc.property(shape, ({ data, witnesses }) => {
       const voters = ids(data + witnesses);
       const acks = acksFor(voters, ids(data));
@@ -265,9 +265,9 @@ class Model {
   }
 }
 
-test("F1: random set changes, proofs, rewinds and failovers: the chosen node has everything that was acknowledged", () => {
+test("F1: random set changes, proofs, rewinds and failovers: the chosen node has everything that was acknowledged", async () => {
   const reached = { settles: 0, elections: 0, promises: 0, rewinds: 0, cancelled: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (run) => {
       const model = new Model();
       model.mode("quorum");
@@ -281,7 +281,7 @@ test("F1: random set changes, proofs, rewinds and failovers: the chosen node has
 });
 
 // Checks invariant quorum-keeps-commits.
-test("whatever the primary's disk has lost and whoever is late, the chosen node has every acknowledged commit", () => {
+test("whatever the primary's disk has lost and whoever is late, the chosen node has every acknowledged commit", async () => {
   const standby = fc.record({
     end: fc.integer({ min: 1, max: 6 }),
     says: fc.constantFrom("position", "bound", "nothing"),
@@ -316,6 +316,6 @@ test("whatever the primary's disk has lost and whoever is late, the chosen node 
     const acknowledged = ends.slice(1).sort((a, b) => b - a)[acks - 1] as number;
     assert.ok((ends[action.command.node - 1] as number) >= acknowledged);
   });
-  fc.assert(property, { numRuns: 2000, seed: 7 });
+  await fc.assert(property, { numRuns: 2000, seed: 7 });
   assert.ok(promotions > 500, `only ${promotions} promotions: this proves little`);
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { parseDocument } from "../../../../../src/control/config/input.js";
 import { policyProblems } from "../../../../../src/control/config/policy-problems.js";
 import { neededPositions } from "../../../../../src/control/durability/rules.js";
@@ -62,7 +62,7 @@ function election(cluster: ReturnType<typeof steadyCluster>, lsns: Record<number
   return action.type === "propose" && action.command.type === "promote" ? action.command : undefined;
 }
 
-test("a second-site set cannot be satisfied locally, and the other sites suffice for an election", () => {
+test("a second-site set cannot be satisfied locally, and the other sites suffice for an election", async () => {
   const property = fc.property(
     fc.array(anySite, { minLength: 1, maxLength: 9 }),
     fc.integer({ min: 1, max: 5 }),
@@ -77,7 +77,7 @@ test("a second-site set cannot be satisfied locally, and the other sites suffice
       assert(neededPositions(set) >= 1 && neededPositions(set) <= remote);
     },
   );
-  fc.assert(property, { seed: 1, numRuns: 500 });
+  await fc.assert(property, { seed: 1, numRuns: 500 });
 });
 
 test("a local standby outside the set can win, but its position does not count towards the election", () => {
@@ -129,7 +129,7 @@ test("the preferred site wins a tie, and otherwise takes over once after catchin
   assert.equal(next([2, 3]), null);
 });
 
-test("no tags and no differing views of who is alive make a cascade loop", () => {
+test("no tags and no differing views of who is alive make a cascade loop", async () => {
   const all = ["a", "b", "c", "d", "e", "f"];
   const node = fc.record({
     site: anySite,
@@ -160,7 +160,7 @@ test("no tags and no differing views of who is alive make a cascade loop", () =>
         1,
       );
   });
-  fc.assert(property, { seed: 1, numRuns: 500 });
+  await fc.assert(property, { seed: 1, numRuns: 500 });
   assert(cascaded > 500);
 });
 
