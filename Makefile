@@ -6,7 +6,7 @@
 #   make standalone, make install-standalone   build and install a single executable that embeds Node.js
 #   make FAULT_INJECTION=1 install             install a second library, with pause points for the tests
 # PG_CONFIG selects the PostgreSQL installation, and DESTDIR a staging root. NODE_RUNTIME names a Node.js installation
-# (the directory that contains bin/node) for "make install" to copy as pg_replica's private runtime.
+# (the directory that contains bin/node) for the server and the command to use.
 PG_CONFIG ?= pg_config
 # These three have the names that PGXS uses, so overriding one on the command line also applies to the extension.
 bindir = $(shell "$(PG_CONFIG)" --bindir)
@@ -78,10 +78,16 @@ install-move-functions:
 	sed 's|@BINDIR@|$(bindir)|' $(MOVE_FUNCTIONS) > "$(DESTDIR)$(AGENT_DIR)/move-functions.sh"
 	chmod 644 "$(DESTDIR)$(AGENT_DIR)/move-functions.sh"
 
+# The system's Node.js is linked, because the server's PATH may lead to an older one. Any other is copied, because the server
+# usually cannot read a home directory. An earlier copy is always replaced, because units may name it.
 install-runtime:
-	"$(NODE_RUNTIME)/bin/node" scripts/bundle/copy-runtime.mjs "$(NODE_RUNTIME)" "$(DESTDIR)$(RUNTIME_DIR)"
 	install -d "$(DESTDIR)$(BINDIR)"
+ifneq ($(if $(DESTDIR)$(wildcard $(RUNTIME_DIR)),,$(filter /usr /usr/local,$(NODE_RUNTIME))),)
+	ln -sfn "$(NODE_RUNTIME)/bin/node" "$(BINDIR)/pg_replica_node"
+else
+	"$(NODE_RUNTIME)/bin/node" scripts/bundle/copy-runtime.mjs "$(NODE_RUNTIME)" "$(DESTDIR)$(RUNTIME_DIR)"
 	ln -sfnr "$(DESTDIR)$(RUNTIME_DIR)/bin/node" "$(DESTDIR)$(BINDIR)/pg_replica_node"
+endif
 
 # Only a server built with systemd support reports that it is ready.
 SERVICE_TYPE = $(if $(findstring --with-systemd,$(shell "$(PG_CONFIG)" --configure)),notify,exec)

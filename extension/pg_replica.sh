@@ -8,20 +8,13 @@ node=${PG_REPLICA_NODE_PATH:-node}
 if [ "$node" = node ] && [ -x "$PG_REPLICA_BINDIR/pg_replica_node" ]; then
   node=$PG_REPLICA_BINDIR/pg_replica_node
 fi
-flag=
-case $("$node" --version 2>/dev/null) in
-  v2[0-3].*) ;;
-  # See needs_jitless() in supervisor/agent_process.c.
-  v[2-9][0-9].*) flag=--jitless ;;
-  # An older version would fail with an obscure syntax error.
-  *) echo "warning: \"$node\" is not Node.js 20 or newer: install that, or set PG_REPLICA_NODE_PATH to its path" >&2 ;;
-esac
 # pg_replica_libpq is installed beside this script.
 export PATH="$PATH:$PG_REPLICA_BINDIR"
+# For --jitless, see run_agent() in supervisor/agent_process.c.
 # These commands run for as long as the server. Node.js only checks their options, and exits.
 case " $* " in
   " supervise "* | *" --supervise "*)
     loop=$PG_REPLICA_BINDIR/pg_replica_supervise
-    [ ! -x "$loop" ] || exec "$loop" "$node" $flag "@AGENT_DIR@/launcher.cjs" "$@" ;;
+    [ ! -x "$loop" ] || exec "$loop" "$node" --jitless "@AGENT_DIR@/launcher.cjs" "$@" ;;
 esac
-exec "$node" $flag "@AGENT_DIR@/launcher.cjs" "$@"
+exec "$node" --jitless "@AGENT_DIR@/launcher.cjs" "$@"

@@ -73,7 +73,6 @@ runBenchmark("handover", async () => {
   const { values } = parseArgs({
     options: {
       megabytes: { type: "string", default: "1024" },
-      node: { type: "string", default: process.execPath },
       keep: { type: "boolean", default: false },
     },
   });
@@ -81,7 +80,6 @@ runBenchmark("handover", async () => {
   const settings = {
     "pg_replica.synchronous": "async",
     fsync: "on",
-    "pg_replica.node_path": values.node,
     // Nothing may replace the stopped WAL senders during a load.
     wal_receiver_timeout: "0",
     wal_sender_timeout: "0",

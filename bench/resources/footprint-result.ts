@@ -7,8 +7,8 @@ const megabyte = 1024 * 1024;
 /** Regression limits: CPU use as a share of one core while idle, and private memory while polled. */
 export const limits = {
   agentCpuPercent: 2,
-  /** 2 MB more than release 0.5.0 used on Node.js 20 and 24. */
-  agentPrivateDirtyBytes: { node20: 18.8 * megabyte, later: 23.6 * megabyte },
+  /** 2 MB more than release 0.5.0 used on Node.js 24. */
+  agentPrivateDirtyBytes: 23.6 * megabyte,
   supervisePrivateDirtyBytes: 2 * megabyte,
 } as const;
 
@@ -50,11 +50,6 @@ export interface Costs {
   readonly loaded: ByRole<NodeCost>;
 }
 
-/** A cluster whose agents run on the Node.js of the packages. */
-export interface PackagedCosts extends Pick<Required<Costs>, "idle" | "polled"> {
-  readonly node: string;
-}
-
 export type PatroniCost = ByRole<PartCost> & { readonly etcd: PartCost };
 
 export interface PatroniCosts {
@@ -63,14 +58,12 @@ export interface PatroniCosts {
   readonly polled: PatroniCost;
 }
 
-/** @param node the version of Node.js that ran the agents */
-export function isHeld({ idle, polled = idle }: Pick<Costs, "idle" | "polled">, node: string): boolean {
-  const agentBytes = limits.agentPrivateDirtyBytes[Number.parseInt(node, 10) > 20 ? "later" : "node20"];
+export function isHeld({ idle, polled = idle }: Pick<Costs, "idle" | "polled">): boolean {
   const dirty = (cost: PartCost | undefined) => cost?.memory?.privateDirtyBytes ?? Number.POSITIVE_INFINITY;
   return roles.every(
     (role) =>
       idle[role].parts.agent.cpuPercent <= limits.agentCpuPercent &&
-      dirty(polled[role].parts.agent) <= agentBytes &&
+      dirty(polled[role].parts.agent) <= limits.agentPrivateDirtyBytes &&
       dirty(polled[role].supervise) <= limits.supervisePrivateDirtyBytes,
   );
 }
@@ -79,7 +72,6 @@ export interface FootprintResult extends Costs {
   readonly nodes: number;
   readonly seconds: number;
   readonly held: boolean;
-  readonly packaged?: PackagedCosts | undefined;
   readonly patroni?: PatroniCosts | undefined;
   /** Another commit of pg_replica. */
   readonly baseline?: (Pick<Required<Costs>, "idle" | "polled"> & { readonly commit: string }) | undefined;
@@ -89,21 +81,16 @@ export interface FootprintResult extends Costs {
 
 /** The rows of the table that compares the resident processes. It is empty for a result without polling. */
 export function comparison(result: FootprintResult): string[][] {
-  const { idle, polled, packaged, patroni } = result;
+  const { idle, polled, patroni } = result;
   if (polled === undefined) return [];
   const row = (name: string, costs: ReadonlyArray<PartCost | undefined>) => [
     name,
     ...costs.map((cost) => `${((cost?.memory?.privateDirtyBytes ?? Number.NaN) / megabyte).toFixed(1)} MB`),
     ...costs.map((cost) => `${cost?.cpuPercent.toFixed(2)} %`),
   ];
-  const runtimes = [{ node: result.machine.node, idle, polled }, ...(packaged ? [packaged] : [])];
   return [
     ["", "memory, idle", "memory, polled", "CPU, idle", "CPU, polled"],
-    ...runtimes.flatMap((one) =>
-      roles.map((role) =>
-        row(`agent on Node.js ${one.node}, ${role}`, [one.idle[role].parts.agent, one.polled[role].parts.agent]),
-      ),
-    ),
+    ...roles.map((role) => row(`agent, ${role}`, [idle[role].parts.agent, polled[role].parts.agent])),
     row("supervise", [idle.primary.supervise, polled.primary.supervise]),
     ...(patroni === undefined
       ? []

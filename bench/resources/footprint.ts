@@ -1,14 +1,13 @@
 /**
  * Measures the CPU time and memory that pg_replica adds to a node: the agent, its supervisor, `supervise` and the work
- * that it gives the server. Covers a primary and a standby with TLS on: idle, polled and under load. A cluster on the
- * packaged runtime, and one with Patroni and etcd, run at the same time.
+ * that it gives the server. Covers a primary and a standby with TLS on: idle, polled and under load. A cluster with
+ * Patroni and etcd runs at the same time.
  */
 
 import { execFileSync } from "node:child_process";
-import { existsSync } from "node:fs";
 import { chmod, mkdtemp, rm } from "node:fs/promises";
 import { loadavg, tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import Table from "cli-table3";
@@ -35,12 +34,11 @@ import {
 import { watchCluster, watchPatroni } from "./footprint-watch.js";
 import { poll } from "./polling.js";
 
-const usage = `footprint.sh [--json] [--nodes N] [--seconds N] [--runtime DIR] [--alone] [--beside COMMIT]
+const usage = `footprint.sh [--json] [--nodes N] [--seconds N] [--alone] [--beside COMMIT]
   --json     one JSON object as the last line
   --nodes    members of the cluster (default 3)
   --seconds  for which each state is watched (default 60)
-  --runtime  the Node.js installation that the packages include (default: that of scripts/fetch-node.sh, if downloaded)
-  --alone    without the packaged runtime and Patroni
+  --alone    without Patroni
   --beside   also measure this commit of pg_replica`;
 
 /** How long to wait after a start, until the cluster is idle and the agents have collected their startup garbage. */
@@ -48,36 +46,34 @@ const settleMs = 35_000;
 
 interface Subjects {
   readonly own: DemoCluster;
-  readonly packaged: { readonly cluster: DemoCluster; readonly node: string } | undefined;
   readonly patroni: PatroniCluster | undefined;
   readonly baseline: { readonly cluster: DemoCluster; readonly commit: string } | undefined;
   readonly files: SecureFiles;
 }
 
-async function measure({ own, packaged, patroni, baseline, files }: Subjects, seconds: number) {
-  for (const cluster of [patroni, baseline?.cluster, own, packaged?.cluster]) await cluster?.start();
+async function measure({ own, patroni, baseline, files }: Subjects, seconds: number) {
+  for (const cluster of [patroni, baseline?.cluster, own]) await cluster?.start();
   await delay(settleMs);
   const watchAll = () =>
     Promise.all([
       watchCluster(own, seconds),
-      packaged && watchCluster(packaged.cluster, seconds),
       patroni && watchPatroni(patroni, seconds),
       baseline && watchCluster(baseline.cluster, seconds),
     ]);
-  const [idle, packagedIdle, patroniIdle, baselineIdle] = await watchAll();
+  const [idle, patroniIdle, baselineIdle] = await watchAll();
 
   const secure = { ca: files.nodes.ca, headers: { authorization: `Bearer ${files.token}` } };
   const stopPolling = poll([
-    ...[own, packaged?.cluster, baseline?.cluster]
+    ...[own, baseline?.cluster]
       .flatMap((cluster) => cluster?.nodes ?? [])
       .map(({ httpPort }) => ({ port: httpPort, ...secure })),
     ...(patroni?.apiPorts ?? []).map((port) => ({ port })),
   ]);
   // The first requests load code and grow the heaps.
-  const [polled, packagedPolled, patroniPolled, baselinePolled] = await delay(seconds * 500)
+  const [polled, patroniPolled, baselinePolled] = await delay(seconds * 500)
     .then(watchAll)
     .finally(stopPolling);
-  await Promise.all([packaged?.cluster.stop(), baseline?.cluster.stop(), patroni?.stop()]);
+  await Promise.all([baseline?.cluster.stop(), patroni?.stop()]);
 
   const pgbench = (...args: string[]) => runTool(own, "pgbench", [...args, own.connectionString()]);
   await pgbench("-i", "-q", "-s", "5");
@@ -92,9 +88,6 @@ async function measure({ own, packaged, patroni, baseline, files }: Subjects, se
     baseline: baselineIdle &&
       baselinePolled &&
       baseline && { commit: baseline.commit, idle: baselineIdle, polled: baselinePolled },
-    packaged: packagedIdle &&
-      packagedPolled &&
-      packaged && { node: packaged.node, idle: packagedIdle, polled: packagedPolled },
     patroni: patroniIdle && patroniPolled && { version: patroniVersion(), idle: patroniIdle, polled: patroniPolled },
   };
 }
@@ -133,7 +126,6 @@ function readOptions() {
       json: { type: "boolean", default: false },
       nodes: { type: "string", default: "3" },
       seconds: { type: "string", default: "60" },
-      runtime: { type: "string" },
       alone: { type: "boolean", default: false },
       beside: { type: "string" },
       bindir: { type: "string" },
@@ -143,20 +135,17 @@ function readOptions() {
   const [nodes, seconds] = [Number(values.nodes), Number(values.seconds)];
   if (!(Number.isInteger(nodes) && nodes >= 2 && nodes <= 9)) throw new Error("--nodes takes a number from 2 to 9");
   if (!(Number.isInteger(seconds) && seconds >= 1)) throw new Error("--seconds takes a number from 1");
-  const runtime = values.runtime === undefined ? undefined : resolve(values.runtime, "bin/node");
-  if (runtime !== undefined && !existsSync(runtime)) throw new Error(`--runtime has no program ${runtime}`);
-  return { ...values, nodes, seconds, runtime };
+  return { ...values, nodes, seconds };
 }
 
 async function main(): Promise<number> {
-  const { help, json, nodes, seconds, runtime, alone, beside, ...given } = readOptions();
+  const { help, json, nodes, seconds, alone, beside, ...given } = readOptions();
   if (help) {
     console.log(usage);
     return 0;
   }
   const hasPatroni = !alone && patroniProblem() === null;
   if (!alone && !hasPatroni) console.error("Patroni is left out, because patroni or etcd is not in PATH.");
-  if (!alone && runtime === undefined) console.error("The packaged runtime is left out; see --runtime.");
   const bindir = findBindir(given.bindir);
   const output = (program: string, ...args: string[]) => execFileSync(program, args, { encoding: "utf8" }).trim();
   const bundle = join(output(join(bindir, "pg_config"), "--sharedir"), "pg_replica/pg_replica.mjs");
@@ -165,45 +154,35 @@ async function main(): Promise<number> {
   await chmod(directory, 0o711);
   const names = Array.from({ length: nodes }, (_, index) => String.fromCharCode(97 + index));
   const files = new SecureFiles(names);
-  const clusterOn = (node: string, name: string, build = { bindir, bundle }) =>
+  const clusterOn = (name: string, build = { bindir, bundle }) =>
     createCluster({
       ...files.options(),
       directory: join(directory, name),
       bindir: build.bindir,
       names,
-      program: [node, build.bundle],
-      settings: { ...files.options().settings, "pg_replica.node_path": node },
+      program: [process.execPath, "--jitless", build.bundle],
+      settings: { ...files.options().settings, "pg_replica.node_path": process.execPath },
     });
   const subjects: Subjects = {
     files,
-    own: await clusterOn(process.execPath, "c"),
+    own: await clusterOn("c"),
     baseline:
       beside === undefined
         ? undefined
-        : { commit: beside, cluster: await clusterOn(process.execPath, "b", await installCommit(beside, directory)) },
-    packaged:
-      alone || runtime === undefined
-        ? undefined
-        : { node: output(runtime, "-p", "process.versions.node"), cluster: await clusterOn(runtime, "r") },
+        : { commit: beside, cluster: await clusterOn("b", await installCommit(beside, directory)) },
     patroni: hasPatroni
       ? await PatroniCluster.prepare({ directory: join(directory, "p"), bindir, times: defaultTimes, settings: {} })
       : undefined,
   };
   try {
     const costs = await measure(subjects, seconds);
-    const { packaged } = costs;
-    const held = isHeld(costs, process.versions.node) && (packaged === undefined || isHeld(packaged, packaged.node));
+    const held = isHeld(costs);
     const result = { nodes, seconds, limits, held, ...costs, machine: machine(bindir), loadBefore };
     show(result);
     if (json) console.log(JSON.stringify(result));
     return held ? 0 : 1;
   } finally {
-    await Promise.all([
-      subjects.own.destroy(),
-      subjects.baseline?.cluster.destroy(),
-      subjects.packaged?.cluster.destroy(),
-      subjects.patroni?.stop(),
-    ]);
+    await Promise.all([subjects.own.destroy(), subjects.baseline?.cluster.destroy(), subjects.patroni?.stop()]);
     files.close();
     await rm(directory, { recursive: true, force: true });
   }

@@ -15,7 +15,6 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "miscadmin.h"
@@ -166,36 +165,6 @@ static const char *const node_options = "--max-semi-space-size=1 --v8-pool-size=
  */
 static const char *const malloc_tunables = "glibc.malloc.mmap_threshold=30000:glibc.malloc.arena_max=1";
 
-/*
- * Node.js 24 maps 512 MB for compiled code, all of which counts against the commit limit under strict overcommit. Only
- * --jitless prevents that. Earlier versions map much less, and cannot load their HTTP classes with that option.
- * pg_replica.sh does the same for the command. This runs in the child, so that the supervisor does not wait for it.
- */
-static bool
-needs_jitless(const char *node)
-{
-	char		version[32] = "";
-	int			ends[2];
-	pid_t		pid;
-	bool		answered;
-
-	if (pipe(ends) != 0)
-		return false;
-	pid = fork();
-	if (pid == 0)
-	{
-		if (dup2(ends[1], STDOUT_FILENO) >= 0)
-			execl(node, node, "--version", (char *) NULL);
-		_exit(1);
-	}
-	close(ends[1]);
-	answered = read(ends[0], version, sizeof(version) - 1) > 0;
-	close(ends[0]);
-	if (pid > 0)
-		(void) waitpid(pid, NULL, 0);
-	return answered && version[0] == 'v' && atoi(version + 1) >= 24;
-}
-
 /* Runs in the child, which cannot log. A failed exec exits with code 1, which the parent reports. */
 static void
 run_agent(const SpawnPlan *plan)
@@ -222,7 +191,12 @@ run_agent(const SpawnPlan *plan)
 		(void) setenv("PG_REPLICA_TUNED_MALLOC", "1", 1);
 	/* Each recurring check can leave one thread blocked on a stalled volume; the Raft log needs another. */
 	(void) setenv("UV_THREADPOOL_SIZE", "8", 0);
-	if (plan->is_node && needs_jitless(plan->program))
+
+	/*
+	 * V8 maps 512 MB for compiled code, all of which counts against the commit limit under strict overcommit. Only
+	 * --jitless prevents that. pg_replica.sh does the same for the command.
+	 */
+	if (plan->is_node)
 		execl(plan->program, plan->program, "--jitless", plan->argv[1], plan->argv[2], (char *) NULL);
 	else
 		execv(plan->program, plan->argv);

@@ -22,7 +22,16 @@ const leaveOut = (filter) => ({
     ),
 });
 
-const { version } = JSON.parse(readFileSync(file("package.json"), "utf8"));
+const { version, engines } = JSON.parse(readFileSync(file("package.json"), "utf8"));
+const nodeMajor = Number(engines.node.replace(">=", ""));
+const target = `node${nodeMajor}`;
+
+/** Comes first in every program. An older Node.js might otherwise run until a failover needs a function that it lacks. */
+const versionCheck = `if (parseInt(process.versions.node) < ${nodeMajor}) {
+  console.error(\`error: \${process.execPath} is Node.js \${process.versions.node}, which is too old for pg_replica
+hint: Install Node.js ${nodeMajor} or later, and then install pg_replica again. Check pg_replica.node_path and PG_REPLICA_NODE_PATH if they are set.\`);
+  process.exit(1);
+}`;
 
 /** Returns the program's text, and esbuild's account of its inputs. */
 export async function bundle(entry, define = {}) {
@@ -34,7 +43,8 @@ export async function bundle(entry, define = {}) {
     metafile: true,
     bundle: true,
     platform: "node",
-    target: "node26",
+    target,
+    banner: { js: `"use strict";${versionCheck}` },
     // scripts/package.sh links node_modules into its build directory. The link's target must not appear in the bundle.
     preserveSymlinks: true,
     external: ["pg-native"],
@@ -49,8 +59,6 @@ export async function bundle(entry, define = {}) {
     lineLimit: 160,
     define: {
       "globalThis.PG_REPLICA_VERSION": JSON.stringify(version),
-      // node-postgres probes its runtime. Without this, Node.js 20 would load all of fetch() to answer.
-      navigator: JSON.stringify({ userAgent: "Node.js" }),
       ...define,
     },
     legalComments: "none",
@@ -65,6 +73,6 @@ export async function bundle(entry, define = {}) {
 /** The agent's source stays in memory, so local names are shortened. Top-level names are kept for stack traces. */
 export async function bundleAgent() {
   const { text, metafile } = await bundle(agentEntry);
-  const { code } = await transform(text, { minify: true, lineLimit: 160, target: "node26" });
+  const { code } = await transform(text, { minify: true, lineLimit: 160, target });
   return { text: code, metafile };
 }

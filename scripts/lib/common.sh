@@ -89,7 +89,6 @@ drop_unknown_warnings() {
 fetch_test_programs() {
   scripts/helm.sh >/dev/null
   scripts/test-tools/ansible.sh >/dev/null
-  scripts/test-tools/test-node.sh >/dev/null
   scripts/rclone.sh >/dev/null
   scripts/test-tools/sshd.sh >/dev/null
   scripts/test-tools/azurite.sh >/dev/null
@@ -144,11 +143,9 @@ install_all() {
   private=$libdir/pg_replica_runtime/bin
   node=$(node -p process.execPath)
   [ -f "$libdir/pg_replica.so" ] && [ "$(make -s build-id)" = "$(make -s "$@" installed-build-id)" ] || current=false
-  # The server cannot find a Node.js anywhere else, and usually cannot read one in a home directory.
-  if [ "$node" != /usr/bin/node ] && [ "$node" != /usr/local/bin/node ]; then
-    cmp -s "$node" "$private/node" || { arguments+=(NODE_RUNTIME="${node%/bin/*}"); current=false; }
-    export PATH=$private:$PATH
-  fi
+  cmp -s "$node" "$("$PG_CONFIG" --bindir)/pg_replica_node" || { arguments+=(NODE_RUNTIME="${node%/bin/*}"); current=false; }
+  # The servers that the scripts start may be unable to read any other Node.js.
+  [ "$node" = /usr/bin/node ] || [ "$node" = /usr/local/bin/node ] || export PATH=$private:$PATH
   if "$current"; then return; fi
   say "installing into $libdir" "$@"
   if [ -w "$libdir" ]; then make -s "${arguments[@]}" install >/dev/null

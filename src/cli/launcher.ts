@@ -16,7 +16,7 @@ const cacheFile = join(dirname(launcher), "launcher.cache");
 /** The first lines of a bundle, of which the second names its build; see scripts/bundle.mjs. */
 const headOf = (text: string) => /^#!.*\n\/\/ build .*\n/.exec(text)?.[0];
 
-/** V8 would run damaged code, that of another source of the same length, or that of another patch release of Node.js 20. */
+/** V8 would run damaged code, that of another source of the same length, or that of another build of Node.js. */
 function checksumOf(head: string, code: Buffer): Buffer {
   const { size, mtimeMs } = statSync(process.execPath);
   const runtime = [process.version, process.versions.v8, size, Math.floor(mtimeMs / 1000)].join();

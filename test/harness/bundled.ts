@@ -15,7 +15,6 @@ export async function bundled(program: URL): Promise<string> {
       format: "esm",
       external: ["pg-native"],
       // As in scripts/bundle/node.mjs.
-      define: { navigator: JSON.stringify({ userAgent: "Node.js" }) },
       banner: { js: 'const require = (await import("node:module")).createRequire(import.meta.url);' },
     });
   });

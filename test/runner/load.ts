@@ -9,8 +9,7 @@ process.argv.splice(1, 2, file);
 try {
   createRequire(import.meta.url)(file);
 } catch (error) {
-  // Nothing has run yet if this Node.js cannot require a module, or if one of them has a top-level await.
-  const { code = "" } = error as NodeJS.ErrnoException;
-  if (!["ERR_REQUIRE_ESM", "ERR_REQUIRE_ASYNC_MODULE"].includes(code)) throw error;
+  // Nothing has run yet if a module has a top-level await.
+  if ((error as NodeJS.ErrnoException).code !== "ERR_REQUIRE_ASYNC_MODULE") throw error;
   await import(pathToFileURL(file).href);
 }

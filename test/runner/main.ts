@@ -44,22 +44,12 @@ function pgConfigOf(major: number): string {
   return path;
 }
 
-/** The Node.js that the packages include, if it is installed. It runs the simulator in two thirds of the time of Node.js 20. */
-function packagedRuntime(): string | undefined {
-  const path = execFileSync("scripts/test-tools/test-node.sh", ["--where"], { encoding: "utf8" }).trim();
-  return existsSync(path) ? path : undefined;
-}
-
-const isLongSimulation = ({ file, tier, long }: Job) =>
-  (tier === "release" || long) && file.startsWith("test/unit/simulation/");
-
 const isLight = ({ file }: Job) => startsSingleServers(file);
 
 async function run(job: Job, choices: RunOptions): Promise<Outcome[]> {
   const name = job.file.replace(/\.test\.ts$/, "");
   const logFile = `build/logs/${name}${job.major === null ? "" : `-${job.major}`}.log`;
-  const runtime = isLongSimulation(job) ? packagedRuntime() : undefined;
-  const options = { ...choices, runtime, isRepeat: job.isRepeat };
+  const options = { ...choices, isRepeat: job.isRepeat };
   const { results, output, cost, isCpuPartial } = await runFile(`build/${name}.test.js`, logFile, options);
   const failures = results.filter(({ status }) => status === "failed");
   const verdict = failures.length === 0 ? "ok    " : "FAILED";

@@ -56,8 +56,6 @@ export interface RunOptions {
   readonly pgConfig?: string | undefined;
   /** Use only the processor time that nothing else wants. */
   readonly isBackground?: boolean;
-  /** The Node.js that runs the file. By default it is the runner's own. */
-  readonly runtime?: string | undefined;
   /** As in `Job`. */
   readonly isRepeat?: boolean;
   /** Run and report only the tests whose names match this regular expression. */
@@ -67,7 +65,7 @@ export interface RunOptions {
 export async function runFile(
   program: string,
   logFile: string,
-  { pgConfig, runtime = process.execPath, isBackground = false, isRepeat = false, namePattern }: RunOptions = {},
+  { pgConfig, isBackground = false, isRepeat = false, namePattern }: RunOptions = {},
 ): Promise<FileRun> {
   const limitMs = limitsMs[isBackground ? "background" : "foreground"];
   cpuCounter ??= compileCpuCounter();
@@ -89,7 +87,7 @@ export async function runFile(
   const lowered = isBackground ? ["setpriv", "--pdeathsig", "KILL", "nice", "-n", "19"] : [];
   const flags = [...flagsFor(program), `--test-reporter=${reporter}`];
   if (namePattern !== undefined) flags.push(`--test-name-pattern=${namePattern}`);
-  const [command = "", ...args] = [...lowered, cpuCounter, runtime, ...flags, loader, program];
+  const [command = "", ...args] = [...lowered, cpuCounter, process.execPath, ...flags, loader, program];
   const child = spawn(command, args, {
     env,
     detached: isBackground,
@@ -106,8 +104,6 @@ export async function runFile(
   const results = lines
     .filter(isResult)
     .map((line) => JSON.parse(line.slice(resultPrefix.length)) as Result)
-    // Node.js 20 reports the other tests as skipped, and later versions leave them out.
-    .filter(({ detail }) => detail !== "test name does not match pattern")
     .map((result) => (result.status === "failed" ? { ...result, detail: withSourceLines(result.detail) } : result));
   const summary = namePattern === undefined ? /^# tests [1-9]/ : /^# tests \d/;
   const fail = (detail: string) => results.push({ test: "the file", status: "failed", seconds, detail });

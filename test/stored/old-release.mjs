@@ -29,7 +29,7 @@ export class OldRelease {
       writeFileSync(join(directory, "src", name), moved + accessors);
     }
     const entryPoints = names.map((name) => join(directory, "src", name));
-    await build({ entryPoints, outdir: join(directory, "js"), target: "node20", logLevel: "error" });
+    await build({ entryPoints, outdir: join(directory, "js"), logLevel: "error" });
     await (await release.find("joinFeatures"))?.();
     return release;
   }

@@ -188,9 +188,8 @@ export async function startAzure(directory: string): Promise<AzureStore> {
   const [name, key, container] = ["testaccount", randomBytes(32).toString("base64"), "backups"];
   const { certificate, tlsKey } = createCertificate(directory);
   const flags = ["--blobHost", host, "--blobPort", `${port}`, "--cert", certificate, "--key", tlsKey];
-  const node = installed("scripts/test-tools/test-node.sh");
   // Azurite would otherwise report to Microsoft.
-  const command = [node, azurite, "--disableTelemetry", "--silent", "--location", join(directory, "azure")];
+  const command = [process.execPath, azurite, "--disableTelemetry", "--silent", "--location", join(directory, "azure")];
   const service = new Service(port, [...command, ...flags], { AZURITE_ACCOUNTS: `${name}:${key}` });
   await service.start();
   const sign = () => {

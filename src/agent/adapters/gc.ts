@@ -2,8 +2,6 @@
 import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
-const v8Major = Number.parseInt(process.versions.v8, 10);
-
 /** Call once, at the start of a process that is only an agent. */
 export function favorSmallSize(): void {
   // The agent has no hot loops. The baseline compiler alone would take over 2 MB, for no measurable CPU time.
@@ -35,11 +33,8 @@ export function v8Heap(): Heap {
       const gc: unknown = globalThis.gc ?? runInNewContext("gc");
       if (typeof gc !== "function") throw new Error("V8's garbage collector is not accessible");
       globalThis.gc = gc as NonNullable<typeof globalThis.gc>;
-      // From Node.js 22 on, an ordinary collection keeps the pages that it frees. Earlier versions lack this flavor.
-      if (v8Major >= 12) return void gc({ type: "major", execution: "sync", flavor: "last-resort" });
-      setFlagsFromString("--compact-on-every-full-gc");
-      gc();
-      setFlagsFromString("--no-compact-on-every-full-gc");
+      // An ordinary collection keeps the pages that it frees.
+      gc({ type: "major", execution: "sync", flavor: "last-resort" });
     },
   };
 }

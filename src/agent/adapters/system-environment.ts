@@ -142,10 +142,6 @@ function localServer(agent: AgentHandle, link: Link, runTask: RunTask): LocalSer
     const message = "the server has started with the library of 0.9.0, which found too few background worker slots";
     throw new AgentError("no-workers", message, "Restart PostgreSQL with the service manager.");
   }
-  // Before 20.8, Node.js cannot reliably connect to the workers' abstract sockets.
-  if (/^20\.[0-7]\./.test(process.versions.node)) {
-    throw new AgentError("old-node", `Node.js ${process.versions.node} is too old`, "Install Node.js 20.8 or later.");
-  }
   return createLocalServer({
     ...server,
     markerKey,

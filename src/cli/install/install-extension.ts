@@ -35,9 +35,9 @@ export function installExtension(flags: InstallFlags, terminal: Terminal): void 
   const root = packageRoot();
   const { major, bindir, pkglibdir, sharedir } = checkToolchain(flags.pgConfig || defaultPgConfig());
   const directories = [bindir, pkglibdir, sharedir, ...(flags.units ? [unitDirectory] : [])];
-  // The server cannot find a Node.js anywhere else, and usually cannot read one in a home directory.
-  const runtime = isSystemRuntime(process.execPath) ? "" : dirname(dirname(process.execPath));
-  const what = `pg_replica ${version} for PostgreSQL ${major}${runtime && `, with a copy of Node.js ${process.version},`}`;
+  const runtime = dirname(dirname(process.execPath));
+  const copy = isSystemRuntime(process.execPath) ? "" : `, with a copy of Node.js ${process.version},`;
+  const what = `pg_replica ${version} for PostgreSQL ${major}${copy}`;
   if (flags.dryRun) {
     terminal.print(`would do: install ${what} in ${directories.join(", ")}`);
     return;

@@ -131,15 +131,12 @@ test("the manual page displays roff's special characters literally", () => {
   for (const line of lines) assert(page.includes(line), line);
 });
 
-test("the installed command runs in a hook, and warns about a Node.js that is too old", () => {
+test("the installed command runs in a hook", () => {
   const pgReplica = (environment: NodeJS.ProcessEnv) =>
     spawnSync(join(bindir, "pg_replica"), ["--version"], { encoding: "utf8", env: { ...process.env, ...environment } });
   // Hooks and clone commands get the name of their node.
   const inHook = pgReplica({ PG_REPLICA_NODE: "a" });
   assert.deepEqual([inHook.status, inHook.stderr], [0, ""]);
-  const old = join(directory, "node");
-  writeFileSync(old, "#!/bin/sh\necho v16.20.2\n", { mode: 0o755 });
-  assert.match(pgReplica({ PG_REPLICA_NODE_PATH: old }).stderr, /^warning: ".*\/node" is not Node\.js 20 or newer/);
 });
 
 /** Returns systemd's complaints about a unit. The programs and users that it names must exist. */

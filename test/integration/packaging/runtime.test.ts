@@ -1,8 +1,7 @@
-// A cluster on the Node.js version that the packages include. Strict overcommit charges a process for all of its private
-// writable mappings, which the kernel reports as VmData under any setting.
+// Strict overcommit charges a process for all of its private writable mappings,
+// which the kernel reports as VmData under any setting.
 // @postgres installed
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { chmodSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after } from "node:test";
@@ -10,9 +9,7 @@ import { bindir, temporaryDirectory } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { pgReplica } from "../../support/commands.js";
-import { crashWhenReplicated } from "../../support/crash.js";
 
-const runtime = execFileSync("scripts/test-tools/test-node.sh", ["--where"], { encoding: "utf8" }).trim();
 const directory = temporaryDirectory();
 const [recorder, records] = [join(directory, "recorder.cjs"), join(directory, "records")];
 writeFileSync(records, "");
@@ -27,10 +24,8 @@ chmodSync(directory, 0o755);
 chmodSync(recorder, 0o644);
 chmodSync(records, 0o666);
 
-const variables = [`PG_REPLICA_NODE_PATH=${runtime}`, `NODE_OPTIONS=--require=${recorder}`];
 const { scenario } = useCluster({
-  program: ["env", ...variables, join(bindir, "pg_replica")],
-  settings: { "pg_replica.node_path": runtime },
+  program: ["env", `NODE_OPTIONS=--require=${recorder}`, join(bindir, "pg_replica")],
 });
 after(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -51,9 +46,4 @@ scenario("strict overcommit charges the agent, its tasks and the command less th
     for (const record of started()) expectSmall(record);
   }
   expectSmall(readFileSync(`/proc/${pid}/status`, "utf8"));
-});
-
-scenario("the cluster fails over on that version", async (cluster) => {
-  await crashWhenReplicated(cluster, "a");
-  await cluster.waitForPrimary(["b", "c"]);
 });

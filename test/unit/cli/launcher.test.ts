@@ -45,8 +45,18 @@ test("the launcher ignores the cache of another build", (context) => {
 
 test("the launcher ignores the cache of another release of Node.js", (context) => {
   const { path } = install(context);
-  writeFileSync(path("patched.cjs"), 'Object.defineProperty(process, "version", { value: "v20.0.1" });');
+  writeFileSync(path("patched.cjs"), 'Object.defineProperty(process, "version", { value: "v26.0.1" });');
   assert.deepEqual(node("--require", path("patched.cjs"), path("launcher.cjs"), "--version"), printed(otherVersion));
+});
+
+test("every program refuses an old Node.js before it does anything else", (context) => {
+  const { path } = install(context);
+  writeFileSync(path("old.cjs"), 'Object.defineProperty(process.versions, "node", { value: "24.1.0" });');
+  for (const program of ["launcher.cjs", "pg_replica.mjs", "agent/agent.cjs", "agent/tasks.cjs"]) {
+    const { status, stdout, stderr } = node("--require", path("old.cjs"), join("dist", program), "--version");
+    assert.deepEqual([status, stdout], [1, ""], program);
+    assert.match(stderr, /^error: .* is Node\.js 24\.1\.0, which is too old.*\nhint: Install Node\.js 26 or later/);
+  }
 });
 
 test("the launcher runs a program of another build as a module", (context) => {

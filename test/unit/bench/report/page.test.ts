@@ -95,24 +95,22 @@ describe("bench/report", () => {
     const { page, plots } = report({ footprint: kept(footprint) });
     assert.match(page, /\| agent \| 0\.50 % \| 0\.50 % \|/);
     assert.match(plots.get("footprint.svg") ?? "", />0\.8 %</);
-    assert.equal(isHeld(footprint, "20.1.0"), true);
-    assert.equal(isHeld({ ...footprint, idle: { primary: small, standby: cost(2.1, 0) } }, "20.1.0"), false);
+    assert.equal(isHeld(footprint), true);
+    assert.equal(isHeld({ ...footprint, idle: { primary: small, standby: cost(2.1, 0) } }), false);
     const using = (mb: number) => ({ ...footprint, polled: { primary: cost(0.5, mb * 2 ** 20), standby: small } });
-    assert.equal(isHeld(using(19), "20.1.0"), false);
-    assert.equal(isHeld(using(23), "24.1.0"), true);
-    assert.equal(isHeld(using(24), "24.1.0"), false);
+    assert.equal(isHeld(using(23)), true);
+    assert.equal(isHeld(using(24)), false);
     const withRuntime = { ...small, supervise: small.parts.agent };
-    assert.equal(isHeld({ ...footprint, polled: { primary: small, standby: withRuntime } }, "20.1.0"), false);
+    assert.equal(isHeld({ ...footprint, polled: { primary: small, standby: withRuntime } }), false);
   });
 
-  it("compares the resident processes of both runtimes with Patroni and etcd", () => {
+  it("compares the resident processes with Patroni and etcd", () => {
     const polled = { primary: cost(2, 16 * 2 ** 20), standby: small };
     const other = cost(0.1, 30 * 2 ** 20).parts.agent;
     const theirs = { primary: other, standby: other, etcd: other };
-    const packaged = { node: "24.1.0", idle: footprint.idle, polled };
     const patroni = { version: "patroni 4.0.7", idle: theirs, polled: theirs };
-    const { page } = report({ footprint: kept({ ...footprint, polled, packaged, patroni }) });
-    assert.match(page, /\| agent on Node.js 24.1.0, primary \| 15.0 MB \| 16.0 MB \| 0.50 % \| 2.00 % \|/);
+    const { page } = report({ footprint: kept({ ...footprint, polled, patroni }) });
+    assert.match(page, /\| agent, primary \| 15.0 MB \| 16.0 MB \| 0.50 % \| 2.00 % \|/);
     assert.match(page, /\| supervise \| 0.3 MB \|.*\n\| patroni 4.0.7, primary \| 30.0 MB.*\n.*\n\| etcd, one member/);
   });
 
