@@ -17,7 +17,7 @@ export async function applyContainerDefaults(command: Command): Promise<void> {
   const witness = parseEnvironment(existsSync(witnessVariablesFile) ? readTextSync(witnessVariablesFile) : "");
   if (command.name() === "witness" && witness.PG_REPLICA_STATE_DIR) {
     // The file chooses this process's environment and directory.
-    await becomeOwnerOf(witnessVariablesFile);
+    becomeOwnerOf(witnessVariablesFile);
     Object.assign(process.env, witness);
   }
   command.hook("preAction", (_, leaf) => {

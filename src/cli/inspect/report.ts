@@ -239,7 +239,7 @@ async function publicFiles(
 }
 
 function namesIn(directory: string): string[] {
-  return existsSync(directory) ? followSafely(directory, "read", (name) => readdirSync(name)) : [];
+  return existsSync(directory) ? followSafely(directory, (name) => readdirSync(name)) : [];
 }
 
 function readQuietly(path: string): string {
@@ -311,7 +311,7 @@ async function logParts({ pgdata }: Place, named: readonly string[], serverLogs:
 }
 
 function tail(file: string): string {
-  const fd = followSafely(file, "read", (name) => openSync(name, "r"));
+  const fd = followSafely(file, (name) => openSync(name, "r"));
   try {
     const { size } = fstatSync(fd);
     const length = Math.min(size, keptLogBytes);
@@ -332,7 +332,7 @@ async function pack(output: string, parts: readonly Part[]): Promise<void> {
     const args = ["-C", directory, "-czf", "-", "pg_replica-report"];
     const { stdout } = await promisify(execFile)("tar", args, { encoding: "buffer", maxBuffer: maxLargeFileBytes });
     // The file is created exclusively and opened only once, so that a planted link or file is never written to.
-    followSafely(dirname(output), "write", (name) =>
+    followSafely(dirname(output), (name) =>
       writeFileSync(join(name, basename(output)), stdout, { mode: 0o600, flag: "wx" }),
     );
   } catch (error) {

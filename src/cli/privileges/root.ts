@@ -6,43 +6,32 @@
 import { closeSync, openSync, readlinkSync } from "node:fs";
 import { resolve } from "node:path";
 import { type Account, groupsOf, ownerOf } from "./accounts.js";
-import { type Access, canSetUser, requireAccess, restartAs, runnerFor } from "./without-setuid.js";
 
 /** Opens a path without opening its file, which could be a device. Node.js does not define it. */
 const O_PATH = 0o10_000_000;
 /** The kernel's files, and the descriptors that the caller has passed. */
 const kernelPath = /^\/(proc\/|sys\/|dev\/(fd\/|stdin$))/;
 
-/** The account to whose files `asOwnerOf` limits root, if Node.js cannot take its rights. */
-let limitingAccount: Account | null = null;
-
 export const isRoot = (): boolean => process.geteuid?.() === 0;
 
-/** Gives up root permanently. The command may have to start again, so it must have done nothing that it cannot repeat. */
-export async function become(account: Account): Promise<void> {
+/** Gives up root permanently. */
+export function become(account: Account): void {
   if (!isRoot()) return;
-  if (!canSetUser()) await restartAs(account);
   process.setgroups?.(groupsOf(account));
   process.setgid?.(account.gid);
   process.setuid?.(account.uid);
   Object.assign(process.env, { HOME: account.home, USER: account.name, LOGNAME: account.name });
 }
 
-/** The words to put before a command of our own that calls `become` at once. They keep it from starting again as another process. */
-export function prefixToBecome(account: () => Account): string[] {
-  return isRoot() && !canSetUser() ? runnerFor(account()) : [];
-}
-
 /** Gives up root permanently, unless the whole path is root's. */
-export async function becomeOwnerOf(path: string): Promise<void> {
+export function becomeOwnerOf(path: string): void {
   const owner = isRoot() ? ownerOf(path) : null;
-  if (owner !== null) await become(owner);
+  if (owner !== null) become(owner);
 }
 
 /**
  * Runs `work` with the rights of the path's owner. These apply to the whole process, so nothing else may be under way. `work`
- * must start no program, which could become root again; see `spawnOptionsFor`. It must only read, and may return only
- * what it has read through `followSafely` or storage/limited-read.ts. Nothing else is limited where Node.js cannot change its user.
+ * must start no program, which could become root again; see `spawnOptionsFor`.
  */
 export async function asOwnerOf<T>(path: string, work: () => Promise<T> | T): Promise<T> {
   const restore = borrowRights(path);
@@ -63,30 +52,15 @@ export function spawnOptionsFor(path: string): { uid?: number; gid?: number } {
  * Calls `use` with a name for the path. If the path passes through a link, `use` has only the rights of the path's owner.
  * Otherwise it stays root, so that a key that belongs to root can be read from an administrator's home directory.
  */
-export function followSafely<T>(path: string, access: Access, use: (name: string) => T): T {
-  if (!isRoot()) return use(path);
-  if (limitingAccount !== null) return useIfAllowed(limitingAccount, path, access, use);
-  if (kernelPath.test(resolve(path))) return use(path);
+export function followSafely<T>(path: string, use: (name: string) => T): T {
+  if (!isRoot() || kernelPath.test(resolve(path))) return use(path);
   const fd = openWithoutLinks(path);
-  if (fd === null && !canSetUser()) return useIfAllowed(ownerOf(path), path, access, use);
   const restore = fd === null ? borrowRights(path) : () => closeSync(fd);
   try {
     // This name keeps referring to the same file, even if the path is replaced now.
     return use(fd === null ? path : `/proc/self/fd/${fd}`);
   } finally {
     restore();
-  }
-}
-
-/** Calls `use` as root, but only for a file that the account could use itself. */
-function useIfAllowed<T>(account: Account | null, path: string, access: Access, use: (name: string) => T): T {
-  if (account === null) return use(path);
-  const fd = openSync(path, O_PATH);
-  try {
-    requireAccess(account, path, fd, access);
-    return use(`/proc/self/fd/${fd}`);
-  } finally {
-    closeSync(fd);
   }
 }
 
@@ -106,12 +80,6 @@ function openWithoutLinks(path: string): number | null {
 function borrowRights(path: string): () => void {
   const owner = isRoot() ? ownerOf(path) : null;
   if (owner === null) return () => undefined;
-  if (!canSetUser()) {
-    limitingAccount = owner;
-    return () => {
-      limitingAccount = null;
-    };
-  }
   const [gid = 0, groups = []] = [process.getegid?.(), process.getgroups?.()];
   process.setgroups?.(groupsOf(owner));
   process.setegid?.(owner.gid);

@@ -16,11 +16,11 @@ const agentCommands = ["agent", "stand-in", "witness"];
 export function limitRoot(program: Command): void {
   program.hook("preSubcommand", (_, command) => {
     if (agentCommands.includes(command.name())) return;
-    setRootOpener((path) => followSafely(path, "read", (name) => openSync(name, "r")));
+    setRootOpener((path) => followSafely(path, (name) => openSync(name, "r")));
     command.hook("preAction", async (_, leaf) => {
       const name = leaf === command ? command.name() : `${command.name()} ${leaf.name()}`;
       const { pgdata, directory } = leaf.opts<{ pgdata?: string; directory?: string }>();
-      if (ownerCommands.includes(name) && pgdata) await becomeOwnerOf(pgdata);
+      if (ownerCommands.includes(name) && pgdata) becomeOwnerOf(pgdata);
       if (name === "demo") await handOverDemo(directory);
     });
   });
@@ -30,5 +30,5 @@ export function limitRoot(program: Command): void {
 async function handOverDemo(directory: string | undefined): Promise<void> {
   if (directory !== undefined && (!existsSync(directory) || readdirSync(directory).length === 0))
     createServerDirectory(resolve(directory), 0o700, serverAccount());
-  await becomeServerUser();
+  becomeServerUser();
 }

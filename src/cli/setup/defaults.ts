@@ -23,7 +23,7 @@ export async function applyMachineDefaults(command: Command, args: readonly stri
   if (command.name() === "witness") {
     if (args.length > 0 || process.env.PG_REPLICA_STATE_DIR || !witness.PG_REPLICA_STATE_DIR) return;
     Object.assign(process.env, { ...witness, ...process.env });
-    await becomeServerUser();
+    becomeServerUser();
     return;
   }
   for (const leaf of [command, ...command.commands]) {
@@ -48,7 +48,7 @@ function isDeliberate(pgdata: string | undefined): boolean {
 async function useNode(command: Command, { PGBIN, CONFIG_OPTION }: Readonly<Record<string, string>>): Promise<void> {
   fill(command, { bindir: PGBIN, configFile: activeConfigFile(CONFIG_OPTION?.replace(/^--config-file=/, "")) });
   if (command.name() === "report") command.setOptionValue("log", [...command.getOptionValue("log"), logFile]);
-  if (serverUserCommands.includes(command.name())) await becomeServerUser();
+  if (serverUserCommands.includes(command.name())) becomeServerUser();
 }
 
 /** Any credential option means that the caller may be addressing another cluster. */

@@ -34,8 +34,8 @@ export function serverAccount(): Account {
 }
 
 /** Gives up root permanently. Does nothing for other users. */
-export async function becomeServerUser(): Promise<void> {
-  if (isRoot()) await become(serverAccount());
+export function becomeServerUser(): void {
+  if (isRoot()) become(serverAccount());
 }
 
 /** The caller's PGPASSWORD, PGSSLMODE or TMPDIR must not reach a node, which will not have them after a reboot. */

@@ -21,7 +21,6 @@ import { serverMajor, walSegmentBytes } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
 import type { PatroniProcess } from "../patroni/process.js";
 import { type Survey, surveyPatroni } from "../patroni/survey.js";
-import { prefixToBecome } from "../privileges/root.js";
 import { ownProgram } from "../run.js";
 import { type AdoptionFlags, describeChangedSettings, readAdoptedSettings } from "./adoption.js";
 import { createClusterFromCopy } from "./cluster-from-copy.js";
@@ -29,7 +28,7 @@ import { checkToken, generateCredentials, redeemToken } from "./credentials.js";
 import { createDataDirectory, type DataSource } from "./data-directory.js";
 import { setStartMode } from "./debian.js";
 import { type Advice, writeDebianFiles } from "./debian-files.js";
-import { becomeServerUser, cleanEnvironment, serverAccount } from "./host.js";
+import { becomeServerUser, cleanEnvironment } from "./host.js";
 import type { OwnCertificates } from "./inputs.js";
 import { type CredentialsPlan, type Plan, serverUser } from "./layout.js";
 import { readLocalNode } from "./local-node.js";
@@ -89,7 +88,7 @@ export async function askServerUser<Q extends Question>(question: Q): Promise<An
  * @param command a hidden command that calls `serveStep`
  */
 export async function runInChild(command: string, step: object): Promise<string> {
-  const [program = "", ...args] = [...prefixToBecome(serverAccount), ...ownProgram()];
+  const [program = "", ...args] = ownProgram();
   const child = spawn(program, [...args, command], {
     cwd: "/",
     env: cleanEnvironment(),
@@ -122,7 +121,7 @@ export async function serveStep<T>(
   terminal: Terminal,
   perform: (step: T, terminal: Terminal) => Promise<unknown>,
 ): Promise<void> {
-  await becomeServerUser();
+  becomeServerUser();
   const input = createInterface({ input: process.stdin });
   const [line] = await once(input, "line");
   // An orphaned initdb or pg_basebackup would interfere with the next attempt.

@@ -3,7 +3,6 @@
 import { agentOf, type TargetFlags } from "../../../cli/options/options.js";
 import { formatBytes, formatted, parseFormat, prettyTable, printable } from "../../../cli/output/formats.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
-import { readAsRoot } from "../../../cli/privileges/without-setuid.js";
 import { becomeServerUser } from "../../../cli/setup/host.js";
 import type { Listing } from "../agent/access.js";
 import { describeRunning, describeVerification } from "../state/view.js";
@@ -27,9 +26,9 @@ const columns = [
 
 export async function runList(flags: TargetFlags & RepositoryFlags, terminal: Terminal): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
-  const settings = await readAsRoot(() => readSettings(flags));
+  const settings = await readSettings(flags);
   // pgBackRest refuses root from 2.59 on, and NFS usually does too.
-  if (settings !== null) await becomeServerUser();
+  if (settings !== null) becomeServerUser();
   const { listing, location, status } =
     settings === null
       ? await askCluster(flags)

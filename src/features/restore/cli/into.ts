@@ -10,7 +10,6 @@ import { type Format, formatted, parseFormat } from "../../../cli/output/formats
 import { ProgressBar } from "../../../cli/output/progress.js";
 import { shellCommand } from "../../../cli/output/shell.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
-import { readAsRoot } from "../../../cli/privileges/without-setuid.js";
 import { becomeServerUser, serverAccount } from "../../../cli/setup/host.js";
 import { findDataDirectory } from "../../../cli/setup/local-node.js";
 import { createServerDirectory } from "../../../cli/setup/server-directory.js";
@@ -53,11 +52,9 @@ export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Prom
   const isDryRun = flags.dryRun === true;
   if (isDryRun && format !== "pretty") throw new CliError("bad-usage", "--format cannot be combined with --dry-run");
   const home = resolve(flags.into);
-  const { settings, mayResume } = await readAsRoot(async () => ({
-    settings: await readSettings(flags),
-    // In a directory such as /var/tmp, another user could have prepared an unfinished copy, with links.
-    mayResume: existsSync(home) && statSync(home).uid === (process.geteuid?.() || serverAccount().uid),
-  }));
+  const settings = await readSettings(flags);
+  // In a directory such as /var/tmp, another user could have prepared an unfinished copy, with links.
+  const mayResume = existsSync(home) && statSync(home).uid === (process.geteuid?.() || serverAccount().uid);
   requireUsable(home, mayResume);
   const pgdata = settings === null ? await findDataDirectory(flags) : null;
   const bindir = pgdata === null ? findBindir(flags.bindir) : findNodeBindir(pgdata, flags.bindir);
@@ -67,7 +64,7 @@ export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Prom
     throw new CliError("no-repository", "could not find a backup repository", hint);
   }
   if (process.geteuid?.() === 0 && !isDryRun) createServerDirectory(home, 0o700, serverAccount());
-  await becomeServerUser();
+  becomeServerUser();
   // The directory's former owner can no longer add to it.
   if (!isDryRun) requireUsable(home, mayResume);
   useLibpqOf(bindir);

@@ -5,13 +5,10 @@ import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import {
   chmodSync,
-  closeSync,
-  cpSync,
   existsSync,
   lchownSync,
   mkdirSync,
   mkdtempSync,
-  openSync,
   readFileSync,
   rmSync,
   statSync,
@@ -20,13 +17,10 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { afterEach, beforeEach, describe, mock, test } from "node:test";
+import { afterEach, beforeEach, describe, test } from "node:test";
 import { findAccount, ownerOf } from "../../../../src/cli/privileges/accounts.js";
-import { followSafely } from "../../../../src/cli/privileges/root.js";
-import { requireAccess } from "../../../../src/cli/privileges/without-setuid.js";
 import { readLocalNode } from "../../../../src/cli/setup/local-node.js";
 import { clearPendingChanges } from "../../../../src/features/proxy/cli/directory/pending-changes.js";
-import { setRootOpener } from "../../../../src/storage/limited-read.js";
 import { waitFor } from "../../../harness/wait.js";
 
 const skip = process.getuid?.() !== 0 && "NOT TESTED: this test must run as root";
@@ -34,7 +28,7 @@ const [owner, other] = [4242, 4343];
 /** A report keeps numbers, and the values of known settings. */
 const secret = "987654321";
 let base = "";
-let program: string[] = [];
+const program = resolve("dist/pg_replica.mjs");
 const path = (name: string) => join(base, name);
 
 function directory(name: string, uid = 0, mode = 0o755): void {
@@ -55,7 +49,7 @@ function link(name: string, target: string, uid = owner): void {
 function run(...args: string[]): { status: number | null; text: string } {
   const env = { PATH: process.env.PATH };
   const options = { cwd: base, env, encoding: "utf8", timeout: 120_000 } as const;
-  const { status, stdout, stderr } = spawnSync(process.execPath, [...program, ...args], options);
+  const { status, stdout, stderr } = spawnSync(process.execPath, [program, ...args], options);
   return { status, text: stdout + stderr };
 }
 
@@ -65,29 +59,10 @@ function report(pgdata: string, ...more: string[]): string {
   return execFileSync("tar", ["-xOzf", path("private/report.tar.gz")], { encoding: "utf8" });
 }
 
-/** Imitates Debian 13's Node.js, in this process and in the program. The drills `readme` and `npm` run the real one. */
-function refuseSetuid(): void {
-  const refuse = () => {
-    throw Object.assign(new Error("disabled: io_uring may be enabled"), { code: "ERR_INVALID_STATE" });
-  };
-  const calls = ["setuid", "seteuid", "setgid", "setegid", "setgroups"] as const;
-  for (const call of calls) mock.method(process as Required<typeof process>, call, refuse);
-  setRootOpener((name) => followSafely(name, "read", (safeName) => openSync(safeName, "r")));
-  file("refuse.cjs", `for (const call of ${JSON.stringify(calls)}) process[call] = ${refuse};`, 0, 0o644);
-  // Another user must be able to start the program again.
-  cpSync("dist/pg_replica.mjs", path("pg_replica.mjs"));
-  program = ["--require", path("refuse.cjs"), path("pg_replica.mjs")];
-}
-
-describe("root and another user's files", { skip }, () => testPrivileges(true));
-describe("the same, if Node.js refuses setuid()", { skip }, () => testPrivileges(false));
-
-function testPrivileges(canSetUser: boolean): void {
+describe("root and another user's files", { skip }, () => {
   beforeEach(() => {
     base = mkdtempSync(join(tmpdir(), "pgr-"));
     chmodSync(base, 0o755);
-    program = [resolve("dist/pg_replica.mjs")];
-    if (!canSetUser) refuseSetuid();
     directory("private", 0, 0o700);
     file("private/secret.conf", `port = ${secret}\n`, 0, 0o644);
     directory("home", owner);
@@ -99,10 +74,7 @@ function testPrivileges(canSetUser: boolean): void {
     const standIn = `#!/bin/sh\necho "$(id -ru) \${0##*/} $1" >>${path("calls")}\n[ "$1" != --describe-config ] || echo port\n`;
     for (const name of ["postgres", "pg_controldata"]) file(`bin/${name}`, standIn, 0, 0o755);
   });
-  afterEach(() => {
-    mock.restoreAll();
-    rmSync(base, { recursive: true });
-  });
+  afterEach(() => rmSync(base, { recursive: true }));
 
   test("a path's owner is whoever can choose where it leads", () => {
     const uidOf = (name: string) => ownerOf(path(name))?.uid ?? 0;
@@ -215,7 +187,7 @@ function testPrivileges(canSetUser: boolean): void {
       while [ -d ${base} ]; do sleep 0.1; done`;
     file("bin/pg_replica_supervise", loop, 0, 0o755);
     // Without PG_VERSION, it does not look for the installed programs of that version.
-    const args = [...program, "supervise", "-D", "home/data", "--bindir", "bin"];
+    const args = [program, "supervise", "-D", "home/data", "--bindir", "bin"];
     const child = spawn(process.execPath, args, { cwd: base, env: { PATH: process.env.PATH }, stdio: "inherit" });
     t.after(() => child.kill("SIGKILL"));
     const exited = once(child, "exit");
@@ -234,7 +206,7 @@ function testPrivileges(canSetUser: boolean): void {
     file("bin/pgbackrest", `#!/bin/sh\nid -un >>${path("calls")}; exit 1\n`, 0, 0o755);
     for (const source of ["/dev/stdin", "private/passphrase"]) {
       writeFileSync(path("calls"), "");
-      const args = [...program, "backup", "list", "--repo", path("repository"), "--passphrase-file", source];
+      const args = [program, "backup", "list", "--repo", path("repository"), "--passphrase-file", source];
       const { stderr } = spawnSync("sh", ["-c", 'echo secret | "$@"', "sh", process.execPath, ...args], {
         cwd: base,
         env: { PATH: `${path("bin")}:${process.env.PATH}` },
@@ -242,17 +214,6 @@ function testPrivileges(canSetUser: boolean): void {
       });
       assert.match(readFileSync(path("calls"), "utf8"), /^postgres$/m, stderr);
     }
-  });
-
-  test("a link that is replaced during the check of the owner's access does not pass it", () => {
-    const account = { uid: owner, gid: owner, name: String(owner), home: "/" };
-    const fd = openSync(path("private/secret.conf"), "r");
-    for (const target of ["/proc/self/fd/3", path("home/data/postgresql.conf")]) {
-      rmSync(path("home/link"), { force: true });
-      symlinkSync(target, path("home/link"));
-      assert.throws(() => requireAccess(account, path("home/link"), fd, "read"), { code: "EACCES" });
-    }
-    closeSync(fd);
   });
 
   test("a container's witness takes its variables only after it has become the owner of their file", () => {
@@ -291,4 +252,4 @@ function testPrivileges(canSetUser: boolean): void {
     assert.equal(run("demo", "--directory", "bin").status, 2);
     assert.equal(statSync(path("bin")).uid, 0);
   });
-}
+});

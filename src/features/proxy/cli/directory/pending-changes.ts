@@ -58,5 +58,5 @@ export function savePendingChanges(directory: string, changes: PendingChanges): 
 }
 
 export function clearPendingChanges(directory: string): void {
-  followSafely(directory, "write", (name) => rmSync(pendingChangesFile(name), { force: true }));
+  followSafely(directory, (name) => rmSync(pendingChangesFile(name), { force: true }));
 }

@@ -142,7 +142,7 @@ async function writeInChild(request: DirectoryRequest): Promise<WrittenDirectory
 
 /** The hidden command `proxy write`. The request arrives on standard input, because it may hold a token. */
 export async function runProxyWrite(terminal: Terminal): Promise<void> {
-  await becomeServerUser();
+  becomeServerUser();
   const outcome = await writeProxyDirectory((await json(process.stdin)) as DirectoryRequest).then(
     (written) => ({ written }),
     (error: unknown) => ({ message: describeError(error), hint: hintOf(error), exitCode: exitCodeOf(error) }),
