@@ -89,7 +89,7 @@ make_root() {
   chmod 755 "$root/usr/sbin/policy-rc.d"
   inside_with_network "$root" apt-get -o Acquire::Languages=none update
   inside_with_network "$root" apt-get install -y --no-install-recommends "postgresql-$major" \
-    "postgresql-server-dev-$major" gcc make libkrb5-dev libssl-dev procps iproute2
+    "postgresql-server-dev-$major" gcc make libatomic1 libkrb5-dev libssl-dev procps iproute2
   touch "$root/.pg_replica_ready"
 }
 

@@ -118,7 +118,7 @@ jobs:
       options: --privileged --init
     steps:
       - name: Install what the actions need
-        run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl git
+        run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl git libatomic1
       - uses: actions/checkout@v4
         with:
           persist-credentials: false

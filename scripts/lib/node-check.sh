@@ -28,7 +28,13 @@ check_node() {
   # Once Debian has left this major version, its oldest later version is the only one that is known to have the fixes.
   wanted=$(sed -n "/^$major\\./p" <<<"$debian_nodes" | tail -n 1)
   wanted=${wanted:-$(awk -F. -v major="$major" '$1 > major { print; exit }' <<<"$debian_nodes")}
-  if [ -z "$wanted" ] || dpkg --compare-versions "$1" ge "$wanted"; then return; fi
+  if [ -z "$wanted" ]; then
+    # This is never an error, because no newer Node.js would end it.
+    warn "could not find out whether Node.js $1 lacks security fixes, because Debian has only earlier major versions" \
+      "Compare the version with https://nodejs.org/."
+    return
+  fi
+  if dpkg --compare-versions "$1" ge "$wanted"; then return; fi
   "$report" "Node.js $1 is older than Debian's $wanted, and may lack security fixes" \
     "Copy the linux-x64.tar.gz and linux-arm64.tar.gz lines of the signed https://nodejs.org/dist/v$wanted/SHASUMS256.txt.asc to packaging/node.sha256, or build with a newer --runtime."
 }

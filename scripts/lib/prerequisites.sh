@@ -2,7 +2,7 @@
 # that a script can fail before it has installed anything. install_planned then carries out the plan.
 # shellcheck shell=bash
 
-oldest_node=20 oldest_postgres=13 newest_postgres=19
+oldest_node=26 oldest_postgres=13 newest_postgres=19
 planned_packages=()
 download_node=false
 apt_updated=false
@@ -129,28 +129,17 @@ plan_postgres() {
 
 plan_download() {
   plan_program curl curl
-  plan_debian_packages ca-certificates
+  plan_debian_packages ca-certificates libatomic1
   download_node=true
 }
 
-# Uses the Node.js in PATH, else an earlier download, else the distribution's, else the official build.
+# Uses the Node.js in PATH, else the official build. An older one is left alone, because other software may depend on it.
 plan_node() {
-  local version=0 offered directory
+  local version=0 directory
   if have node; then version=$(node --version 2>/dev/null | sed -nE 's/^v([0-9]+).*/\1/p') || true; fi
   if ((version >= oldest_node)) && have npm; then return; fi
-  if [ ! -d "$(scripts/fetch-node.sh --where 2>/dev/null)" ]; then
-    update_apt
-    offered=$(apt_major nodejs)
-    # An old Node.js is left alone, because other software may depend on it.
-    if ((offered >= oldest_node)) && can_be_root && { ! have node || ((version >= oldest_node)); }; then
-      planned_packages+=(nodejs ca-certificates)
-      # NodeSource's package includes npm and conflicts with Debian's.
-      grep -q '^Provides:.*\bnpm\b' < <(apt-cache show --no-all-versions nodejs) || planned_packages+=(npm)
-      return
-    fi
-    plan_download
-  fi
   directory=$(scripts/fetch-node.sh --where)
+  [ -d "$directory" ] || plan_download
   export PATH=$directory/bin:$PATH
 }
 
@@ -175,7 +164,9 @@ install_planned() {
   [ ${#planned_packages[@]} = 0 ] || check_plan
   # The download is the step most likely to fail, so it precedes the large packages.
   if "$download_node"; then
-    if [[ " ${planned_packages[*]} " =~ \ (curl|ca-certificates)\  ]]; then apt_install curl ca-certificates; fi
+    if [[ " ${planned_packages[*]} " =~ \ (curl|ca-certificates|libatomic1)\  ]]; then
+      apt_install curl ca-certificates libatomic1
+    fi
     scripts/fetch-node.sh >/dev/null
   fi
   if [[ " ${planned_packages[*]} " == *" postgresql-${pg_major:-} "* ]] && [ ! -e /etc/postgresql-common/createcluster.conf ]; then

@@ -16,7 +16,7 @@ const origins = {
     cd /; ${command(/^npm install .*git\+/).replace(/git\+\S+/, "git+file:///root/src")}`,
 };
 
-// On Debian 12, Node.js is in a home directory that the server cannot read, as it would be with nvm.
+// Node.js is in a home directory that the server cannot read, as it would be with nvm.
 const useNode = "PATH=$PATH:$(echo /root/.cache/pg_replica/node-*/bin); chmod 700 /root";
 
 for (const release of [debian12, debian13]) {

@@ -17,17 +17,14 @@ for (const release of [debian12, debian13]) {
       machine.run(`useradd -m user; su - user -c 'tar -xf /source/source.tar && scripts/install.sh'`),
       new RegExp(`Run as root: apt-get install postgresql-${release.major} `),
     );
-    if (release === debian12) {
-      await assert.rejects(inSource(machine, `NODEJS_ORG_MIRROR=file:///missing ${install}`), /could not download/);
-      assert.equal(await machine.run("command -v gcc pg_config || true"), "", "no build tools were installed");
-    }
+    await assert.rejects(inSource(machine, `NODEJS_ORG_MIRROR=file:///missing ${install}`), /could not download/);
+    assert.equal(await machine.run("command -v gcc pg_config || true"), "", "no build tools were installed");
 
     assert.match(await inSource(machine, `${install}\n${demo}`), /All checks passed/);
     assert.match(await machine.run("su - user -c 'pg_replica --version'"), /^\d+\.\d+/);
     assert.equal(await machine.run("ls /usr/lib/postgresql"), String(release.major));
     assert.equal(await machine.run("pg_lsclusters --no-header"), "");
-    // Only Debian 13's own Node.js is new enough.
-    assert.equal(await machine.run("command -v node || true"), release === debian13 ? "/usr/bin/node" : "");
+    assert.equal(await machine.run("command -v node || true"), "");
     await donateBuilder(release, machine);
   });
 }

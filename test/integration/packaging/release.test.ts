@@ -202,6 +202,7 @@ test("a release warns of a Node.js that is older than Debian's, or if Debian can
   assert.match(warnings, /24\.21\.0 is older than Debian's 24\.22\.1.*\nhint: .*node\.sha256/);
   assert.match(warnings, /22\.30\.0 is older than Debian's 24\./);
   assert.match(warningsFor(["24.22.1"], debianWith({})), /could not find out/);
+  assert.match(warningsFor(["26.15.1"], debianWith({ testing: "24.21.0", sid: "24.22.1" })), /only earlier major/);
   assert.equal(warningsFor(["24.22.1"], debianWith({ testing: "24.22.1", sid: "26.1.0" })), "");
 });
 
@@ -220,7 +221,7 @@ test("the strict audit passes only if the registry has audited the packages and 
   assert.match(audit({ message: "404" }, "--strict"), /error: the packages were not audited\nhint: .*\nstatus 1$/);
   assert.match(audit({ message: "404" }), /not audited: the registry does not answer\nstatus 0$/);
   assert.match(audit(found(1), "--strict"), /high 1\).*status 1$/s);
-  assert.match(audit(found(0), "--strict"), /high 0\).*status 0$/s);
+  assert.match(audit(found(0), "--strict"), /high 0\).*warning: .*only earlier major.*status 0$/s);
   assert.match(audit(found(0), "--stict"), /error: unknown argument "--stict".*status 1$/s);
 });
 
