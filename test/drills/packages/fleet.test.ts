@@ -185,7 +185,7 @@ describe("a fleet of application hosts", withLocalPackage, () => {
 
   it("a node joins without an error, and a new host reaches it as the primary, although its image does not know it", async () => {
     await withoutErrors(["web1"], () => addNode("c"));
-    await whenAllowed(on("a"), "remove witness");
+    await whenAllowed(on("a"), "remove witness --keep-credentials");
     await on("witness").powerOff();
     await on("a").run("pg_replica rotate --dismiss --yes");
     await whenAllowed(on("a"), "switchover --candidate c");

@@ -317,7 +317,7 @@ export function testUnderSystemd({ release, adopt, witness, publish }: Scenario)
   it("the first node, removed before a rotation, knows that and joins again with its data", async () => {
     const inode = `stat -c %i ${await sql(a, "SHOW data_directory")}/PG_VERSION`;
     const original = await a.run(inode);
-    await whenAllowed(b, "remove a");
+    await whenAllowed(b, "remove a --keep-credentials");
     await waitForOutput(a, "journalctl -u pg_replica -n 50", /no longer votes/);
     await a.run("systemctl stop pg_replica");
     await whenAllowed(b, "rotate all --confirm");
@@ -371,7 +371,7 @@ export function testUnderSystemd({ release, adopt, witness, publish }: Scenario)
     await c.run(`dpkg --install /packages/*.deb; systemctl start ${thirdUnit}`);
     const servers = witness ? [a] : [a, c];
     await write(servers, 7);
-    await whenAllowed(a, "remove b");
+    await whenAllowed(a, "remove b --keep-credentials");
     const [primary, other] = (await sql(a, "SELECT pg_is_in_recovery()")) === "f" ? [a, c] : [c, a];
     const token = await primary.run("pg_replica proxy token --user app");
     await app.run(`dpkg --install /proxy/*.deb; echo ${token} | pg_replica proxy setup --token-file -`);
