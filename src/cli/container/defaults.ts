@@ -13,7 +13,7 @@ import { parseEnvironment } from "../setup/layout.js";
 export const witnessVariablesFile = `${credentialsDirectory}/witness.env`;
 
 /** Call before `command` parses its arguments. */
-export async function applyContainerDefaults(command: Command): Promise<void> {
+export function applyContainerDefaults(command: Command): void {
   const witness = parseEnvironment(existsSync(witnessVariablesFile) ? readTextSync(witnessVariablesFile) : "");
   if (command.name() === "witness" && witness.PG_REPLICA_STATE_DIR) {
     // The file chooses this process's environment and directory.

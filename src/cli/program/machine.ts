@@ -41,9 +41,9 @@ export function withMachineDefaults(program: Command): Command {
   return program.hook("preSubcommand", async (_, command) => {
     if (command.options.length + command.commands.length === 0) return;
     if (existsSync("/etc/pg_replica/setup.json"))
-      await (await import("../setup/defaults.js")).applyMachineDefaults(command, program.args.slice(1));
+      (await import("../setup/defaults.js")).applyMachineDefaults(command, program.args.slice(1));
     else if (existsSync("/usr/local/bin/pg_replica-entrypoint"))
-      await (await import("../container/defaults.js")).applyContainerDefaults(command);
+      (await import("../container/defaults.js")).applyContainerDefaults(command);
   });
 }
 

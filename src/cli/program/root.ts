@@ -17,17 +17,17 @@ export function limitRoot(program: Command): void {
   program.hook("preSubcommand", (_, command) => {
     if (agentCommands.includes(command.name())) return;
     setRootOpener((path) => followSafely(path, (name) => openSync(name, "r")));
-    command.hook("preAction", async (_, leaf) => {
+    command.hook("preAction", (_, leaf) => {
       const name = leaf === command ? command.name() : `${command.name()} ${leaf.name()}`;
       const { pgdata, directory } = leaf.opts<{ pgdata?: string; directory?: string }>();
       if (ownerCommands.includes(name) && pgdata) becomeOwnerOf(pgdata);
-      if (name === "demo") await handOverDemo(directory);
+      if (name === "demo") handOverDemo(directory);
     });
   });
 }
 
 /** The demo refuses a directory that has files, which must therefore keep its owner. */
-async function handOverDemo(directory: string | undefined): Promise<void> {
+function handOverDemo(directory: string | undefined): void {
   if (directory !== undefined && (!existsSync(directory) || readdirSync(directory).length === 0))
     createServerDirectory(resolve(directory), 0o700, serverAccount());
   becomeServerUser();

@@ -16,7 +16,7 @@ const creatingCommands = ["setup", "init", "join", "demo", "container-node"];
 const serverUserCommands = ["prepare", "supervise", "force-quorum", "confirm-move"];
 
 /** Call before `command` parses its arguments, `args`. */
-export async function applyMachineDefaults(command: Command, args: readonly string[]): Promise<void> {
+export function applyMachineDefaults(command: Command, args: readonly string[]): void {
   if (creatingCommands.includes(command.name())) return;
   const node = parseEnvironment(readFileIfThere(nodeEnvironmentFile) ?? "");
   const witness = node.PGDATA ? {} : parseEnvironment(readFileIfThere(witnessEnvironmentFile) ?? "");
@@ -29,10 +29,10 @@ export async function applyMachineDefaults(command: Command, args: readonly stri
   for (const leaf of [command, ...command.commands]) {
     if (accepts(leaf, "pgdata") && !isDeliberate(process.env.PGDATA)) leaf.setOptionValue("pgdata", node.PGDATA);
   }
-  command.hook("preAction", async (_, leaf) => {
+  command.hook("preAction", (_, leaf) => {
     const { host, pgdata } = leaf.opts<{ host?: string; pgdata?: string }>();
     if (host !== undefined) useCredentials(leaf);
-    else if (pgdata && resolve(pgdata) === node.PGDATA) await useNode(leaf, node);
+    else if (pgdata && resolve(pgdata) === node.PGDATA) useNode(leaf, node);
     else if (!pgdata && witness.PG_REPLICA_STATE_DIR) {
       fill(leaf, { socket: localSocketPath(witness.PG_REPLICA_STATE_DIR, Number(witness.PG_REPLICA_RAFT_PORT)) });
     }
@@ -45,7 +45,7 @@ function isDeliberate(pgdata: string | undefined): boolean {
   return !/^\/var\/lib\/pgsql\/(\d+\/)?data\/?$/.test(pgdata) || existsSync(join(pgdata, "pg_replica.conf"));
 }
 
-async function useNode(command: Command, { PGBIN, CONFIG_OPTION }: Readonly<Record<string, string>>): Promise<void> {
+function useNode(command: Command, { PGBIN, CONFIG_OPTION }: Readonly<Record<string, string>>): void {
   fill(command, { bindir: PGBIN, configFile: activeConfigFile(CONFIG_OPTION?.replace(/^--config-file=/, "")) });
   if (command.name() === "report") command.setOptionValue("log", [...command.getOptionValue("log"), logFile]);
   if (serverUserCommands.includes(command.name())) becomeServerUser();

@@ -48,7 +48,7 @@ async function waitForFinding(cluster: DemoCluster, expected: RegExp): Promise<v
 
 /** What `doctor` would report on a host that has only the proxy. */
 async function errorsOnProxyHost(): Promise<string> {
-  const { findings } = (await checkProxyHost(proxy.directory, async () => undefined))[0] ?? assert.fail("no proxy");
+  const { findings } = (await checkProxyHost(proxy.directory, () => undefined))[0] ?? assert.fail("no proxy");
   return findings.flatMap(({ level, problem, fix }) => (level === "error" ? `${problem}. ${fix}` : [])).join("\n");
 }
 

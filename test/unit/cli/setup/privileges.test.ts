@@ -222,7 +222,7 @@ describe("root and another user's files", { skip }, () => {
     file("lib/pg_replica/witness.env", "PG_REPLICA_STATE_DIR=/state\n", owner);
     const script = `import { Command } from "commander";
       import { applyContainerDefaults } from "${import.meta.resolve("../../../../src/cli/container/defaults.js")}";
-      await applyContainerDefaults(new Command("witness"));
+      applyContainerDefaults(new Command("witness"));
       console.log("%s %s", process.getuid(), process.env.PG_REPLICA_STATE_DIR);`;
     const inContainer = 'mount --bind "$0" /var/lib && exec "$1" --input-type=module -e "$2"';
     const args = ["--mount", "sh", "-c", inContainer, path("lib"), process.execPath, script];

@@ -34,7 +34,7 @@ export async function checkProxyHost(directory: string, becomeOwner = becomeServ
   const settings = readProxySettings(directory);
   const controller = settings?.hasToken ? readControllerSettings(directory) : null;
   if (settings === null || controller === null) return [];
-  await becomeOwner();
+  becomeOwner();
   const subject = poolerName(controller.port);
   const problems = await findProblems(directory, settings, controller);
   const findings = problems.map(({ level, problem, fix }) => ({
