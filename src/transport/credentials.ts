@@ -34,14 +34,6 @@ export function presented({ secrets, tls, optional }: PeerCredentials): {
   return { secret: secrets[0] ?? null, tls, ...(optional?.isUsed === false && { [optional.what]: null }) };
 }
 
-const peerCertificates = new WeakMap<TLSSocket, X509Certificate | undefined>();
-
-/** On the dialing side, each call of Node.js 20's method removes the certificate that it returns from the peer's chain. */
-function peerCertificate(socket: TLSSocket): X509Certificate | undefined {
-  if (!peerCertificates.has(socket)) peerCertificates.set(socket, socket.getPeerX509Certificate());
-  return peerCertificates.get(socket);
-}
-
 export function keyDigest({ publicKey }: X509Certificate): string {
   return createHash("sha256")
     .update(publicKey.export({ type: "spki", format: "der" }))
@@ -50,7 +42,7 @@ export function keyDigest({ publicKey }: X509Certificate): string {
 
 export function hasAcceptedKey(socket: Socket, { peerKeys }: Pick<PeerCredentials, "peerKeys">): boolean {
   if (peerKeys === undefined) return true;
-  const certificate = socket instanceof TLSSocket ? peerCertificate(socket) : undefined;
+  const certificate = socket instanceof TLSSocket ? socket.getPeerX509Certificate() : undefined;
   return certificate !== undefined && peerKeys.includes(keyDigest(certificate));
 }
 
@@ -77,7 +69,7 @@ const nodeName = /^[a-z0-9_-][a-z0-9_.-]{0,62}$/;
 /** Whether the peer's certificate was issued (as a DNS name in SAN) for this node; true without TLS. */
 export function certifies(socket: Socket, name: string): boolean {
   if (!(socket instanceof TLSSocket)) return true;
-  const certificate = peerCertificate(socket);
+  const certificate = socket.getPeerX509Certificate();
   if (certificate === undefined || !nodeName.test(name)) return false;
   const exactly = { subject: "never", wildcards: false, partialWildcards: false } as const;
   return certificate.checkHost(name, exactly) !== undefined;

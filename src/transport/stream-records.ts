@@ -4,7 +4,6 @@
  */
 import { createCipheriv, createDecipheriv, type DecipherGCM } from "node:crypto";
 import type { Writable } from "node:stream";
-import type { MessagePort } from "node:worker_threads";
 import { FrameError } from "./frames.js";
 
 const maxRecordBytes = 1024 * 1024;
@@ -25,19 +24,9 @@ export function bigEndian(value: number, size: number): Buffer {
 
 export const nonceOf = (record: number) => bigEndian(record, 12);
 
-let nowhere: MessagePort | undefined;
-
 /** Frees a buffer now, because V8 lets tens of megabytes of them pile up. */
 export function discard({ buffer, byteLength }: Uint8Array): void {
-  if (byteLength !== buffer.byteLength) return;
-  const owned = buffer as ArrayBuffer & { transfer?(length: number): unknown };
-  if (owned.transfer) return void owned.transfer(0);
-  // Node.js 20 lacks that method. A closed port drops what is transferred to it.
-  if (nowhere === undefined) {
-    nowhere = new MessageChannel().port1;
-    nowhere.close();
-  }
-  nowhere.postMessage(null, [owned]);
+  if (byteLength === buffer.byteLength) (buffer as ArrayBuffer).transfer(0);
 }
 
 /** Resolves when `data`, which is encrypted in place, may be reused. @param index counts the stream's records from 0 */

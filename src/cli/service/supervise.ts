@@ -3,10 +3,8 @@
  * pg_replica_supervise (extension/supervise.c), so that no JavaScript runtime has to stay in memory.
  */
 
-import { spawn } from "node:child_process";
-import { once } from "node:events";
+import assert from "node:assert/strict";
 import { accessSync, constants, writeFileSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
 import { findHelperProgram } from "../../postgres/client/libpq.js";
 import { activeConfigFile } from "../../postgres/config/active-file.js";
 import { startConfigFile } from "../../postgres/prepare/saved-node.js";
@@ -28,8 +26,6 @@ export interface SuperviseOptions {
 }
 
 const loopName = "pg_replica_supervise";
-/** As AGENT_GRACE_MS in extension/supervise.c. */
-const agentGraceMs = 1000;
 
 /** Returns the words to put before a pg_replica command that supervises, so that the command can exit. */
 export function superviseLauncher(bindir: string): string[] {
@@ -38,7 +34,7 @@ export function superviseLauncher(bindir: string): string[] {
 }
 
 /**
- * Resolves with this process's exit code, at once if its parent takes over.
+ * Replaces this process with the supervisor. If the parent is the supervisor, gives it the plan and resolves with the exit code.
  * @throws CliError if a server is already running, because two supervisors would compete to restart it
  */
 export async function supervise(options: SuperviseOptions): Promise<number> {
@@ -61,14 +57,10 @@ export async function supervise(options: SuperviseOptions): Promise<number> {
       'Install this release of pg_replica for that server, for example with "pg_replica install-extension".',
     );
   }
-  // Node.js has this from 22.15 on, and aborts if it fails.
+  // A failed execve would also print a warning that the function is experimental.
   accessSync(loop, constants.X_OK);
-  (process as { execve?: (file: string, args: string[], env: object) => never }).execve?.(
-    loop,
-    [loop, "--plan", ...plan],
-    process.env,
-  );
-  return runAsChild(loop, plan);
+  assert(process.execve);
+  return process.execve(loop, [loop, "--plan", ...plan], process.env);
 }
 
 function planOf({ pgdata, bindir, configFile, restartDelayMs, logFile, self }: SuperviseOptions): string[] {
@@ -77,20 +69,4 @@ function planOf({ pgdata, bindir, configFile, restartDelayMs, logFile, self }: S
   const server = ["-D", pgdata, ...config];
   const lists = [self, prepare, server].flatMap((list) => [String(list.length), ...list]);
   return [pgdata, bindir, logFile ?? "", String(restartDelayMs), ...lists];
-}
-
-async function runAsChild(loop: string, plan: readonly string[]): Promise<number> {
-  let isStopping = false;
-  for (const signal of ["SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP"] as const) {
-    process.on(signal, () => {
-      isStopping ||= signal !== "SIGHUP";
-      child.kill(signal);
-    });
-  }
-  const child = spawn(loop, ["--child", ...plan], { stdio: ["ignore", "inherit", "inherit"] });
-  const [status] = (await once(child, "exit")) as [number | null];
-  // The child cannot see that this process is the main one of a container with an init process.
-  if (isStopping && process.ppid === 1) await sleep(agentGraceMs);
-  // A signal ends the child only before it has started anything.
-  return status ?? (isStopping ? exitCodes.done : exitCodes.failed);
 }
