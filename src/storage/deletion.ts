@@ -53,16 +53,27 @@ export function removeTreeSync(path: string, _ground: Ground, { maxRetries = 0 }
 }
 
 function removeFilesSync(directory: string): void {
+  removeIfEmpty(directory);
   for (const found of walkSync(directory)) {
     try {
-      if (!found.entry.isDirectory()) unlinkSync(found.path);
+      if (found.entry.isDirectory()) removeIfEmpty(found.path);
+      else unlinkSync(found.path);
     } catch (error) {
       unlessMissing(error);
     }
   }
 }
 
-/** Leaves an unreadable directory, such as root's lost+found, to Node.js, which can remove it if it is empty. */
+/** `rmSync` fails on a directory that it may not read, such as root's lost+found, even if that is empty. */
+function removeIfEmpty(directory: string): void {
+  try {
+    rmdirSync(directory);
+  } catch {
+    // `rmSync` tries again once the files are gone, and reports the error.
+  }
+}
+
+/** Leaves an unreadable directory to Node.js, whose error names a path. `rm` can also remove the directory if it is empty. */
 function unlessUnreadable(error: unknown): void {
   if ((error as NodeJS.ErrnoException).syscall !== "opendir") throw error;
 }

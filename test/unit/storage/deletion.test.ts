@@ -50,8 +50,7 @@ for (const remove of [removeTree, removeTreeSync]) {
   });
 }
 
-// From Node.js 23 on, rmSync fails on such a directory.
-for (const remove of Number.parseInt(process.versions.node, 10) < 23 ? [removeTree, removeTreeSync] : [removeTree]) {
+for (const remove of [removeTree, removeTreeSync, emptyDirectory]) {
   test(`${remove.name} removes an empty directory that it may not read`, async (t) => {
     const { data, left } = tree(t, { "1259": 0o600 });
     mkdirSync(join(data, "lost+found"), { mode: 0 });
@@ -63,7 +62,7 @@ for (const remove of Number.parseInt(process.versions.node, 10) < 23 ? [removeTr
     } finally {
       if (isRoot) process.seteuid?.(0);
     }
-    assert.deepEqual(left(), other);
+    assert.deepEqual(left(), remove === emptyDirectory ? ["data", ...other] : other);
   });
 }
 
