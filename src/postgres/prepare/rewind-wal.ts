@@ -5,6 +5,7 @@ import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { type Unable, unable } from "../../control/values/unable.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
+import { availableBytes } from "../../storage/free-space.js";
 import { readBytesSync } from "../../storage/limited-read.js";
 import { isThere } from "../directory/entries.js";
 import { type ControlFileDetails, changeControlFile, readControlFile } from "../formats/control-file.js";
@@ -112,8 +113,7 @@ function keepGuardedSegments({ shadow, staging }: Rejoin, chain: WalChain, guard
   const names = segmentNames({ ...chain, startLsn: guardedLsn, endLsn: chain.startLsn }).slice(0, -1);
   // The other nodes assume that there is no gap after the oldest segment.
   const kept = names.slice(names.findLastIndex((name) => !isThere(join(staging, "pg_wal", name))) + 1);
-  const { bavail, bsize } = statfsSync(directory);
-  if (kept.length * chain.segmentBytes > bavail * bsize) return;
+  if (kept.length * chain.segmentBytes > availableBytes(statfsSync(directory))) return;
   for (const name of kept) if (!isThere(join(directory, name))) shadow.addSegment(name);
 }
 

@@ -8,6 +8,7 @@ import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { isUnable, type Unable, unable } from "../../control/values/unable.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
+import { availableBytes } from "../../storage/free-space.js";
 import { surveyLayout } from "../directory/layout.js";
 import type { ControlFileDetails } from "../formats/control-file.js";
 import { historyForks, isInHistory, timelineName } from "../formats/wal-chain.js";
@@ -163,8 +164,8 @@ async function checkWal(rejoin: Rejoin, plan: Plan, wal: ReplayWal, discarded: D
   if (hazard !== null) return hazard;
   // Fetch the source's WAL now only if twice its size is free. pg_rewind may need space on the same volume, and the
   // node's own WAL can be removed only after it has run.
-  const { bavail, bsize } = statfsSync(join(rejoin.staging, "pg_wal"));
-  const hasRoom = 2 * Number(plan.sourceWal.currentLsn - plan.divergence) < bavail * bsize;
+  const freeBytes = availableBytes(statfsSync(join(rejoin.staging, "pg_wal")));
+  const hasRoom = 2 * Number(plan.sourceWal.currentLsn - plan.divergence) < freeBytes;
   if (!hasRoom)
     rejoin.info(`the WAL volume is short of space, so the WAL of ${plan.source.node} is checked after the rewind`);
   const range = { startLsn: common.redoLsn, endLsn: (hasRoom ? plan.sourceWal.currentLsn : plan.divergence) - 1n };

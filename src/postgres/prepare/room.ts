@@ -3,6 +3,7 @@ import { existsSync, lstatSync, statfsSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type pg from "pg";
 import { describeError } from "../../control/errors.js";
+import { availableBytes } from "../../storage/free-space.js";
 import { entriesSync } from "../../storage/walk.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import type { Deadline } from "../deadline.js";
@@ -155,8 +156,8 @@ function volumesOf(needs: readonly Need[]): Volume[] {
   for (const { path, bytes } of needs) {
     let existing = path;
     while (!existsSync(existing)) existing = dirname(existing);
-    const [{ dev: device }, { type, bavail, bsize }] = [statSync(existing), statfsSync(existing)];
-    const known = volumes.get(device) ?? { path, bytes: 0, device, type, freeBytes: bavail * bsize };
+    const [{ dev: device }, stats] = [statSync(existing), statfsSync(existing)];
+    const known = volumes.get(device) ?? { path, bytes: 0, device, type: stats.type, freeBytes: availableBytes(stats) };
     volumes.set(device, { ...known, bytes: known.bytes + bytes });
   }
   return [...volumes.values()];

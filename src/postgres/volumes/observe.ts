@@ -101,5 +101,5 @@ async function hasRelation(versionDirectory: string): Promise<boolean> {
 
 async function spaceOf(path: string): Promise<VolumeObservation["space"]> {
   const found = await statfs(path).catch(asAbsent);
-  return found === null ? null : { freeBytes: usableBytes(found), totalBytes: found.blocks * found.bsize };
+  return found === null ? null : { freeBytes: usableBytes(found), totalBytes: found.blocks * found.frsize };
 }

@@ -2,6 +2,7 @@
 import type { StatsFs } from "node:fs";
 import { statfs } from "node:fs/promises";
 import { join } from "node:path";
+import { availableBytes } from "../../storage/free-space.js";
 
 export async function walVolumeFreeBytes(pgdata: string): Promise<number> {
   return usableBytes(await statfs(join(pgdata, "pg_wal")));
@@ -14,11 +15,6 @@ const leastFreeInodes = 100;
  * Returns the space available to the server's user, excluding root's reserve. Free space is useless without inodes. A
  * file system that allocates inodes dynamically reports a total of 0.
  */
-export function usableBytes({
-  bavail,
-  bsize,
-  files,
-  ffree,
-}: Pick<StatsFs, "bavail" | "bsize" | "files" | "ffree">): number {
-  return files > 0 && ffree < leastFreeInodes ? 0 : bavail * bsize;
+export function usableBytes(stats: Pick<StatsFs, "bavail" | "frsize" | "files" | "ffree">): number {
+  return stats.files > 0 && stats.ffree < leastFreeInodes ? 0 : availableBytes(stats);
 }

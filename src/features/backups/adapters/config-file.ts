@@ -6,6 +6,7 @@ import { basename, dirname, join } from "node:path";
 import { restartBackgroundArchiving, transferDirectory } from "../../../postgres/wal/background-transfers.js";
 import { realDisk, temporaryPath, writeFileAtomically } from "../../../storage/disk.js";
 import { isFullDisk } from "../../../storage/errors.js";
+import { availableBytes } from "../../../storage/free-space.js";
 import { readText, readTextSync } from "../../../storage/limited-read.js";
 import { secretsDirectory } from "../../../storage/secrets.js";
 import { isSecretOption, type RepositorySettings } from "../state/repository.js";
@@ -96,8 +97,8 @@ export async function installNodeConfig(
     for (const file of [path, hidden, temporary]) await realDisk.remove(file);
     return restartBackgroundArchiving(directory);
   }
-  const { bavail, bsize } = await statfs(directory);
-  const text = renderConfig(settings, place, transferDirectory(place.pgdata), bavail * bsize >= leastFreeBytes);
+  const freeBytes = availableBytes(await statfs(directory));
+  const text = renderConfig(settings, place, transferDirectory(place.pgdata), freeBytes >= leastFreeBytes);
   const file = Object.keys(settings.options).some(isSecretOption) ? hidden : path;
   const present = await readText(file).catch(() => "");
   if (present !== text) {

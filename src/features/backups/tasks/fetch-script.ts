@@ -4,6 +4,7 @@ import { existsSync, mkdirSync, rmSync, statfsSync, writeFileSync } from "node:f
 import { join } from "node:path";
 import { timelineName } from "../../../postgres/formats/wal-chain.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
+import { availableBytes } from "../../../storage/free-space.js";
 import { optionsOf, type Repository } from "../adapters/config-file.js";
 import { prefetchOptions } from "../state/transfers.js";
 import { commonArguments, programDirectory } from "./pgbackrest.js";
@@ -69,10 +70,8 @@ export function installFetchScript(
 ): string {
   const work = join(directory, workDirectory);
   const options = [...commonArguments(repository), `--pg1-path=${directory}`, `--lock-path=${work}`];
-  const { bavail, bsize } = statfsSync(directory);
-  const ahead = prefetchOptions(optionsOf(repository), work, bavail * bsize)
-    .map(quote)
-    .join(" ");
+  const freeBytes = availableBytes(statfsSync(directory));
+  const ahead = prefetchOptions(optionsOf(repository), work, freeBytes).map(quote).join(" ");
   const program = [join(programDirectory(), "pgbackrest"), ...options].map(quote).join(" ");
   const waldump = `${quote(join(bindir, "pg_waldump"))} -r Tablespace`;
   const script = `work=${quote(work)}

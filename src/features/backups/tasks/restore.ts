@@ -9,6 +9,7 @@ import { endAtOnce, serversIn } from "../../../postgres/os/processes.js";
 import type { Bytes } from "../../../postgres/server/tools.js";
 import { endBackgroundTransfers } from "../../../postgres/wal/background-transfers.js";
 import { emptyDirectory } from "../../../storage/deletion.js";
+import { availableBytes } from "../../../storage/free-space.js";
 import type { Repository } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
 import { earlierBackupHint, type RestorePlan } from "../state/plan.js";
@@ -79,8 +80,8 @@ export async function endServersIn(directory: string): Promise<void> {
 export function requireRoom(directory: string, { backup }: RestorePlan, hint: string): void {
   let path = directory;
   while (!existsSync(path)) path = dirname(path);
-  const { bavail, bsize } = statfsSync(path);
-  const [needed, free] = [backup.bytes * 1.2, bavail * bsize].map((bytes) => Math.ceil(bytes / 2 ** 20));
+  const freeBytes = availableBytes(statfsSync(path));
+  const [needed, free] = [backup.bytes * 1.2, freeBytes].map((bytes) => Math.ceil(bytes / 2 ** 20));
   if (Number(free) >= Number(needed)) return;
   throw new BackupError("no-space", `the restore needs ${needed} MB, but "${path}" has ${free} MB free`, hint);
 }

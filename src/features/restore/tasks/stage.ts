@@ -18,6 +18,7 @@ import { type Bytes, syncDataDirectory } from "../../../postgres/server/tools.js
 import type { RejoinIntent } from "../../../postgres/start-orders.js";
 import { removeTree, removeTreeSync } from "../../../storage/deletion.js";
 import { removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
+import { availableBytes } from "../../../storage/free-space.js";
 import { entriesSync } from "../../../storage/walk.js";
 import type { Repository } from "../../backups/adapters/config-file.js";
 import { BackupError } from "../../backups/state/errors.js";
@@ -130,9 +131,8 @@ export async function requireRoomToStage(
   const free = new Map<number, number>();
   for (let path of [place.pgdata, ...Object.values(await volumesOf(repository, plan, place))]) {
     while (!existsSync(path)) path = dirname(path);
-    const { bavail, bsize } = statfsSync(path);
     const { dev } = statSync(path);
-    free.set(dev, bavail * bsize + (reused?.get(dev) ?? 0));
+    free.set(dev, availableBytes(statfsSync(path)) + (reused?.get(dev) ?? 0));
   }
   const megabytes = (bytes: number) => Math.ceil(bytes / 2 ** 20);
   const [needed, available] = [
@@ -230,8 +230,7 @@ const freeSpacePollMs = 100;
 const largestReserveBytes = 2 ** 30;
 
 function freeBytesAt(path: string): number {
-  const { bavail, bsize } = statfsSync(path);
-  return bavail * bsize;
+  return availableBytes(statfsSync(path));
 }
 
 /**

@@ -12,6 +12,7 @@ import { fixedEntry } from "../../../postgres/directory/entries.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
 import { launcherVariable } from "../../../postgres/generation/binaries.js";
 import { runTool, ToolError } from "../../../postgres/server/tools.js";
+import { availableBytes } from "../../../storage/free-space.js";
 import { nodeRepository } from "../../backups/adapters/config-file.js";
 import { whyUnsupported } from "../../backups/tasks/pgbackrest.js";
 import { isShellSafe } from "./scratch-cluster.js";
@@ -121,9 +122,9 @@ export async function checkSpace(
   ];
   const problems: Problem[] = [];
   for (const [path, needed] of needs) {
-    const { bavail, bsize } = await statfs(path);
-    if (bavail * bsize >= needed) continue;
-    const [free, wanted] = [bavail * bsize, needed].map((amount) => Math.round(amount / megabyte));
+    const freeBytes = availableBytes(await statfs(path));
+    if (freeBytes >= needed) continue;
+    const [free, wanted] = [freeBytes, needed].map((amount) => Math.round(amount / megabyte));
     problems.push({
       problem: `"${path}" has ${free} MB free, and the upgrade needs ${wanted} MB`,
       fix: "Free some space.",

@@ -70,7 +70,7 @@ class DataDirectory {
 
   async start(freeBytes = 0): Promise<void> {
     const { pgdata } = this;
-    const statfs = async () => ({ bavail: freeBytes, bsize: 1, files: 0, ffree: 0 });
+    const statfs = async () => ({ bavail: freeBytes, frsize: 1, files: 0, ffree: 0 });
     const { mock } = this.context.mock.method(fs.promises, "statfs", statfs);
     syncBuiltinESMExports();
     await makeRoomToStart({ pgdata, stateDir: pgdata, log: (_level, text) => void this.logged.push(text) });
