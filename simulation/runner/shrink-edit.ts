@@ -49,9 +49,8 @@ function parseKept(text: string): Kept {
     const match = /^([A-Za-z-]+):(\d{1,6})(?:-(\d{1,6}))?$/.exec(item);
     if (match === null) throw new UsageError(`"${item}" is not like crash:3 or loss:2-9`);
     const [, kind = "", first, last = first] = match;
-    const numbers = kept.get(kind) ?? new Set();
+    const numbers = kept.getOrInsert(kind, new Set());
     for (let number = Number(first); number <= Number(last); number++) numbers.add(number);
-    kept.set(kind, numbers);
   }
   return kept;
 }

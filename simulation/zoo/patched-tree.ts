@@ -104,12 +104,8 @@ export function patchedSources(patches: readonly Patch[]): Map<string, string> {
 
 /** @throws PatchError unless the text to find is there exactly once. */
 export function applyPatch(text: string, { file, find, replace }: Patch): string {
-  const pattern = find.trim().split(/\s+/).map(escapeForRegExp).join("\\s+");
+  const pattern = find.trim().split(/\s+/).map(RegExp.escape).join("\\s+");
   const found = [...text.matchAll(new RegExp(pattern, "g"))].length;
   if (found !== 1) throw new PatchError(`"${find}" must occur once in ${file}, not ${found} times`);
   return text.replace(new RegExp(pattern), () => replace);
-}
-
-function escapeForRegExp(text: string): string {
-  return text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
 }

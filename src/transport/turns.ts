@@ -38,8 +38,7 @@ class Account {
   add([name, ...rest]: readonly string[], begin: () => void): void {
     this.#waiting += 1;
     if (name === undefined) return void this.#turns.push(begin);
-    const child = this.#children.get(name) ?? new Account(this.#floorMs);
-    this.#children.set(name, child);
+    const child = this.#children.getOrInsertComputed(name, () => new Account(this.#floorMs));
     child.add(rest, begin);
   }
 

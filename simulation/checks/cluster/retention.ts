@@ -53,7 +53,7 @@ export class RetentionChecks implements RetentionObserver {
 
   accounted(server: Server, segment: number): void {
     const branch = branchAt(server.branch, segment + segmentSize);
-    this.#accounted.set(branch, (this.#accounted.get(branch) ?? new Set<number>()).add(segment));
+    this.#accounted.getOrInsertComputed(branch, () => new Set()).add(segment);
   }
 
   removingWal(server: Server): void {

@@ -37,9 +37,7 @@ class ConfigFiles {
 const filesByHost = new WeakMap<AgentHost, ConfigFiles>();
 
 export function configFilesOf(host: AgentHost): ConfigFiles {
-  const files = filesByHost.get(host) ?? new ConfigFiles(host);
-  filesByHost.set(host, files);
-  return files;
+  return filesByHost.getOrInsertComputed(host, () => new ConfigFiles(host));
 }
 
 /** Undefined in schedules without configuration changes, which then do not pay for the drift checks either. */

@@ -17,9 +17,7 @@ const branchLists = new WeakMap<object, Branch[]>();
 const damaged = 255;
 
 function branchesOf(cluster: object): Branch[] {
-  const branches = branchLists.get(cluster) ?? [];
-  branchLists.set(cluster, branches);
-  return branches;
+  return branchLists.getOrInsertComputed(cluster, () => []);
 }
 
 export function modelWalReader(

@@ -36,8 +36,7 @@ export async function dispatch(agent: Receiver, caller: Caller, name: string, in
   }
   entry.restrict?.(caller, input);
   requirePermission(caller, name, entry.needsAdmin?.(input) ? "admin" : entry.permission);
-  const running = runningCommands.get(agent) ?? new RunningCommands();
-  runningCommands.set(agent, running);
+  const running = runningCommands.getOrInsertComputed(agent, () => new RunningCommands());
   return running.run(caller.kind, name, entry.isLongPoll === true, async () => {
     if (entry.runsOn === "anyAgent") return entry.run(agent, parseArgs(entry, input));
     const { node, context } = requireJoined(agent);

@@ -119,9 +119,7 @@ export class Containment {
 
   /** Returns the same part for the same name. */
   part(name: string): OptionalPart {
-    const part = this.#parts.get(name) ?? new OptionalPart(name, this.#options);
-    this.#parts.set(name, part);
-    return part;
+    return this.#parts.getOrInsertComputed(name, () => new OptionalPart(name, this.#options));
   }
 
   /** Runs core code that an optional part may have called, so that an unhandled error in it still ends the agent. */

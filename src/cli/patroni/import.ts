@@ -21,17 +21,11 @@ export async function runImportPatroni(files: readonly string[], terminal: Termi
 }
 
 function report({ unmapped, notes, options }: Conversion): string[] {
-  const filesByLine = new Map<string, string[]>();
-  for (const { file, path, reason } of unmapped) {
-    const line = `${path}: ${reason}`;
-    filesByLine.set(line, [...(filesByLine.get(line) ?? []), file]);
+  const sections = new Map<string, string[]>();
+  for (const [line, entries] of Map.groupBy(unmapped, ({ path, reason }) => `${path}: ${reason}`)) {
+    sections.getOrInsert(`Not converted from ${entries.map(({ file }) => file).join(", ")}:`, []).push(line);
   }
-  const sections = new Map<string, readonly string[]>();
-  for (const [line, files] of filesByLine) {
-    const title = `Not converted from ${files.join(", ")}:`;
-    sections.set(title, [...(sections.get(title) ?? []), line]);
-  }
-  if (notes.length > 0) sections.set("Review:", notes);
+  if (notes.length > 0) sections.set("Review:", [...notes]);
   for (const [node, words] of options) sections.set(`Options for init or join on ${node}:`, [shellCommand(words)]);
   return [...sections].flatMap(([title, lines]) => [title, ...lines.map((line) => `  ${line}`)]);
 }

@@ -79,7 +79,7 @@ class Copies {
   #add(copy: number, source: number): void {
     if (copy === source) this.#moving.add(copy);
     if (copy === source || this.doubtful.has(source)) this.doubtful.add(copy);
-    else this.#right.set(source, (this.#right.get(source) ?? new Set<number>()).add(copy));
+    else this.#right.getOrInsertComputed(source, () => new Set()).add(copy);
   }
 
   #doubtCopiesOf(source: number): void {

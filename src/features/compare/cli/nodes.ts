@@ -128,9 +128,7 @@ export class Nodes {
 
   #laneOf(node: string, order: Order | undefined): Lane {
     const key = `${node} ${order === undefined}`;
-    const lane = this.#lanes.get(key) ?? new Lane();
-    this.#lanes.set(key, lane);
-    return lane;
+    return this.#lanes.getOrInsertComputed(key, () => new Lane());
   }
 
   async #askInTurn(node: string, request: Request, order: Order | undefined): Promise<Answer | Unable> {

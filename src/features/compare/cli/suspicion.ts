@@ -96,8 +96,7 @@ export class Suspicion {
     this.#file = after.file;
     for (const [index, page] of standby.pages.entries()) {
       if (this.#decided.has(page.block)) continue;
-      const doubt = this.#doubts.get(page.block) ?? new Doubt();
-      this.#doubts.set(page.block, doubt);
+      const doubt = this.#doubts.getOrInsertComputed(page.block, () => new Doubt());
       const found = sightingsOn(before.pages[index] as Page, page, after.pages[index] as Page);
       const clues = doubt.confirm(found);
       if (clues !== null) this.#decided.set(page.block, clues);

@@ -130,7 +130,7 @@ export class Tally {
     const byContents = new Map<string, string[]>([["", [primary, ...agreeing]]]);
     for (const [node, clues] of this.#contents) {
       const key = String(clues.map((clue) => JSON.stringify(clue)).sort());
-      byContents.set(key, [...(byContents.get(key) ?? []), node]);
+      byContents.getOrInsert(key, []).push(node);
     }
     const votes = [...byContents.values()].map((group) => group.filter((node) => !errors.has(node)));
     // A node with an error has no vote, unless readable pages differ too. For example, a standby with one torn page may
@@ -166,7 +166,7 @@ function detailsOf(clues: readonly Clue[], error: string | null) {
   const addressesOf = (kind: Clue["kind"]) =>
     new Set(clues.flatMap((clue) => (clue.kind === kind && "row" in clue ? clue.row.replace(/:.*/, "") : [])));
   const [missing, extra] = [addressesOf("missing-row"), addressesOf("extra-row")];
-  const different = [...missing].filter((address) => extra.has(address)).length;
+  const different = missing.intersection(extra).size;
   const pages = clues.flatMap((clue) => (clue.kind === "page" ? clue.block : []));
   const whole = (["missing", "extra"] as const).find((kind) => clues.some((clue) => clue.kind === kind));
   const withoutRows = error === null ? "pages" : "unreadable";

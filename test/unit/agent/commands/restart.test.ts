@@ -140,10 +140,7 @@ test("a dry run and a schedule are rejected if the primary cannot restart in pla
 
 /** A primary that has accepted a restart and is draining. `endDrain` returns when the outcome has been handled. */
 async function drainingPrimary() {
-  let drained = () => {};
-  const drain = new Promise<void>((resolve) => {
-    drained = resolve;
-  });
+  const { promise: drain, resolve: drained } = Promise.withResolvers<void>();
   const node = agent("a", {}, { drainForRestart: (_options, stop) => drain.then(stop) });
   assert.match(String(await node.run("restart", { inPlace: true })), /when its running transactions have finished/);
   assert.deepEqual(node.events, []);

@@ -121,10 +121,7 @@ test("proposals that come while a write is under way share the next one", async 
   const { driver, storage } = await leaderOfOne();
   const persist = storage.persist.bind(storage);
   const written: number[] = [];
-  let letGo = () => {};
-  const held = new Promise<void>((resolve) => {
-    letGo = resolve;
-  });
+  const { promise: held, resolve: letGo } = Promise.withResolvers<void>();
   storage.persist = async (batch) => {
     if (batch.entries.length > 0) written.push(batch.entries.length);
     if (written.length === 1) await held;
@@ -152,10 +149,7 @@ test("R28: a leader whose storage write never ends sends heartbeats until the ot
   const made = await leaderOfThree();
   const { driver, storage, sent } = made;
   const persist = storage.persist.bind(storage);
-  let release = () => {};
-  const stalled = new Promise<void>((resolve) => {
-    release = resolve;
-  });
+  const { promise: stalled, resolve: release } = Promise.withResolvers<void>();
   storage.persist = async (batch) => {
     await stalled;
     await persist(batch);

@@ -3,11 +3,10 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
 
 /** The sources, whether this runs from them or from the build folder. */
 function projectRoot(): string {
-  let dir = dirname(fileURLToPath(import.meta.url));
+  let dir = import.meta.dirname;
   while (!existsSync(join(dir, "docs", "internals", "failover-rules.md"))) dir = dirname(dir);
   return dir;
 }
