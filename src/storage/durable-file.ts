@@ -7,11 +7,12 @@ import {
   fstatSync,
   fsync,
   fsyncSync,
+  lstatSync,
   openSync,
   realpathSync,
   renameSync,
-  rmSync,
   statSync,
+  unlinkSync,
   writeFileSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -84,7 +85,7 @@ function* replacement(
   // What base backups leave out by its name must not reach them through its temporary file.
   const name = basename(target);
   const temporary = join(dirname(target), `${name.startsWith("pgsql_tmp") ? "" : "."}${name}.${suffix}`);
-  rmSync(temporary, { force: true });
+  removeFileSync(temporary);
   const file = openSync(temporary, "wx", 0o600);
   try {
     const model = choose(previous);
@@ -99,7 +100,7 @@ function* replacement(
     renameSync(temporary, target);
   } finally {
     closeSync(file);
-    rmSync(temporary, { force: true });
+    removeFileSync(temporary);
   }
   const directory = openSync(dirname(target), "r");
   try {
@@ -148,9 +149,19 @@ function giveTo({ uid, gid }: { readonly uid: number; readonly gid: number }, fd
   if (process.geteuid?.() === 0) fchownSync(fd, uid, gid);
 }
 
+/** Removes a file or a link if it exists. `rmSync` would report a read-only volume or a failing disk without an error code. */
+export function removeFileSync(path: string): void {
+  try {
+    // On a read-only volume, unlink fails even if the file is missing.
+    if (lstatSync(path, { throwIfNoEntry: false })) unlinkSync(path);
+  } catch (error) {
+    if (!isMissing(error)) throw error;
+  }
+}
+
 /** Durably removes a file if it exists. */
 export function removeFileDurably(path: string): void {
-  rmSync(path, { force: true });
+  removeFileSync(path);
   fsyncDirectory(dirname(path));
 }
 

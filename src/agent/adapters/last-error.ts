@@ -2,10 +2,11 @@
  * The error with which an agent has exited, for the commands that find no agent to ask. The file is beside the agent's socket,
  * because the state directory may be full, unwritable or another node's.
  */
-import { existsSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, renameSync, writeFileSync } from "node:fs";
 import * as v from "valibot";
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { describeError } from "../../control/errors.js";
+import { removeFileSync } from "../../storage/durable-file.js";
 import { errorCode } from "../../storage/errors.js";
 import { readText } from "../../storage/limited-read.js";
 import { hintOf } from "../errors.js";
@@ -37,7 +38,7 @@ export function recordLastError(config: AgentConfig, error: unknown): void {
   const last: LastError = { atMs: Date.now(), postmasterPid, isRolledBack, message, hint };
   const file = localSocketPath(socketDirectory, port) + lastErrorSuffix;
   try {
-    rmSync(`${file}.tmp`, { force: true });
+    removeFileSync(`${file}.tmp`);
     // In /tmp, another user could have made the name a link.
     writeFileSync(`${file}.tmp`, `${JSON.stringify(last)}\n`, { flag: "wx", mode: 0o600 });
     renameSync(`${file}.tmp`, file);

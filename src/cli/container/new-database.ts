@@ -4,7 +4,7 @@
  */
 
 import { spawnSync } from "node:child_process";
-import { existsSync, readdirSync, readlinkSync, renameSync, rmSync } from "node:fs";
+import { existsSync, readdirSync, readlinkSync, renameSync, unlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { credentialsDirectory } from "../../agent/adapters/provisioning/files.js";
 import { initCluster } from "../../postgres/bootstrap/init.js";
@@ -14,7 +14,13 @@ import { appendLines, changeSettingsFile, editRawFile } from "../../postgres/for
 import { readControlFile } from "../../postgres/formats/control-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { emptyDirectory, type Ground, removeTreeSync } from "../../storage/deletion.js";
-import { fsyncDirectory, markDurably, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import {
+  fsyncDirectory,
+  markDurably,
+  removeFileDurably,
+  removeFileSync,
+  replaceFileDurably,
+} from "../../storage/durable-file.js";
 import { CliError, exitCodes } from "../errors.js";
 import { serverMajor } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
@@ -72,7 +78,7 @@ async function runInitdb({ plan: { pgdata, bindir }, database }: Container, term
     const end = output.findIndex((line) => /^(creating|fixing permissions)/.test(line));
     terminal.note(output.slice(0, end).join("\n"));
   } finally {
-    if (passwordFile !== undefined) rmSync(passwordFile);
+    if (passwordFile !== undefined) unlinkSync(passwordFile);
   }
   markDurably(unfinishedMark(scratch));
   renameSync(scratch, pgdata);
@@ -97,7 +103,7 @@ function runScripts({ plan: { pgdata, bindir }, database }: Container, scriptRun
     throw new CliError("init-failed", "an init script or the server for it failed; see above", hint, exitCodes.failed);
   }
   // Remove postmaster.opts, or the checks would mistake the temporary server's options for those of the next start.
-  rmSync(join(pgdata, "postmaster.opts"), { force: true });
+  removeFileSync(join(pgdata, "postmaster.opts"));
 }
 
 /** Deletes what an interrupted `createDatabase` has left, including its WAL and tablespaces. */

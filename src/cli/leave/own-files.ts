@@ -1,6 +1,7 @@
 /** Deletes pg_replica's files from directories in which the operator may keep others, such as a password file. */
-import { rmdirSync, rmSync } from "node:fs";
+import { rmdirSync } from "node:fs";
 import { basename, join } from "node:path";
+import { removeFileSync } from "../../storage/durable-file.js";
 import {
   configDirectory,
   inheritedEnvironmentFile,
@@ -14,7 +15,7 @@ import { readEnvironment } from "../setup/local-node.js";
 /** Deletes `files` in order, with their unfinished replacements, and then the directory if nothing else is in it. */
 export function deleteOwnFiles(directory: string, files: readonly string[]): void {
   for (const name of files.map((file) => basename(file))) {
-    for (const entry of [`.${name}.tmp`, name]) rmSync(join(directory, entry), { force: true });
+    for (const entry of [`.${name}.tmp`, name]) removeFileSync(join(directory, entry));
   }
   removeIfEmpty(directory);
 }

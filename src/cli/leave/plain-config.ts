@@ -1,5 +1,5 @@
 /** Turns a node's configuration files into those of an ordinary server. Every step can be repeated. */
-import { existsSync, lstatSync, rmSync } from "node:fs";
+import { existsSync, lstatSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { isSensitive } from "../../control/config/secrets.js";
 import { originalList, parseInheritedList } from "../../control/durability/inherited-list.js";
@@ -30,7 +30,7 @@ import {
   toRaw,
 } from "../../postgres/formats/config-file.js";
 import { slotPrefix } from "../../postgres/replication/slots.js";
-import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { readFileIfThere, removeFileDurably, removeFileSync, replaceFileDurably } from "../../storage/durable-file.js";
 import type { Departure } from "./departure.js";
 
 const ownIncludes = ["pg_replica.conf", parameterFileName, memoryFileName];
@@ -147,7 +147,7 @@ export async function moveConfiguration({ pgdata, configFile }: ConfigPaths, tar
     const stays = dirname(file) !== dirname(configFile) || auto.has(name) || refersToFiles || isTaken;
     paths[name] = stays ? file : moved;
     if (stays) continue;
-    rmSync(moved, { force: true });
+    removeFileSync(moved);
     replaceFileDurably(moved, Buffer.from(text, "latin1"), 0o640);
     obsolete.push(file);
   }

@@ -1,11 +1,11 @@
 /** Takes the server from pg_replica's service, and gives it to Debian's tools, to a plain unit or to pg_ctl. */
-import { existsSync, mkdirSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, join } from "node:path";
 import { debianConfigRoot, isListing, listingDirectory, listingName } from "../../postgres/config/debian-listing.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { isReady, isServerRunning } from "../../postgres/server/postmaster.js";
-import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
+import { readFileIfThere, removeFileSync, replaceFileDurably } from "../../storage/durable-file.js";
 import { waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { configOption } from "../node/node-options.js";
@@ -48,7 +48,7 @@ export async function stopNode({ pgdata, service, isWitness }: LocalNode): Promi
   if (isUnit) runSystemCommand("systemctl", "disable", "--now", unit);
   else await service?.stop();
   if (service === null || !hasSystemd()) return;
-  rmSync(mountsFile, { force: true });
+  removeFileSync(mountsFile);
   disconnectUnits();
   runSystemCommand("systemctl", "daemon-reload");
 }

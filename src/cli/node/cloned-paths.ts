@@ -2,10 +2,11 @@
  * Corrects the paths in a clone's configuration. A path that exists only on the primary would prevent the server from
  * starting, and a copied data_directory would start the wrong server.
  */
-import { existsSync, rmSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { findMissingIncludes } from "../../postgres/config/missing-includes.js";
 import { hasHbaLines, readSetting, writeNodeConfiguration } from "../../postgres/config/settings.js";
+import { removeFileSync } from "../../storage/durable-file.js";
 import { CliError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
 
@@ -60,7 +61,7 @@ export async function useOwnPaths(pgdata: string, bindir: string, terminal: Term
     terminal.note(`${name} = ${path} (the cloned configuration had the primary's path)`);
   }
   // A file without a managed block is one that the primary did not use. It may be initdb's, which trusts local users.
-  if (changes.hba_file !== undefined && !hasHbaLines(changes.hba_file)) rmSync(changes.hba_file, { force: true });
+  if (changes.hba_file !== undefined && !hasHbaLines(changes.hba_file)) removeFileSync(changes.hba_file);
   for (const { name, file } of missing) {
     terminal.note(`warning: the server cannot start until "${file}" exists (${name}, copied from the primary)`);
   }

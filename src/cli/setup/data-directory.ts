@@ -1,7 +1,7 @@
 /** Creates or adopts the data directory with `init` or `join`. Every step can be repeated after an interruption. */
 
 import { spawnSync } from "node:child_process";
-import { existsSync, readdirSync, renameSync, rmdirSync, rmSync } from "node:fs";
+import { existsSync, readdirSync, renameSync, rmdirSync, unlinkSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { credentialsDirectory, readClusterFacts } from "../../agent/adapters/provisioning/files.js";
 import type { ClusterFacts, InheritedConfig } from "../../agent/requests/provisioning-messages.js";
@@ -72,7 +72,9 @@ async function initialize(plan: Plan, cluster: ClusterFacts, terminal: Terminal)
     removeTreeSync(unfinished, "own", { maxRetries: 5 });
     replaceFileDurably(pwfile, `${findPassword(flags.advertiseDsn ?? "")}\n`);
     const ignoreProgress = () => undefined;
-    await runInit({ ...flags, pwfile, initdb: plan.initdb }, terminal, ignoreProgress).finally(() => rmSync(pwfile));
+    await runInit({ ...flags, pwfile, initdb: plan.initdb }, terminal, ignoreProgress).finally(() =>
+      unlinkSync(pwfile),
+    );
     if (plan.memorySizing !== false) await startSizing(unfinished);
     replaceFileDurably(join(unfinished, "pg_hba.conf"), initialHba);
     renameSync(unfinished, finished);

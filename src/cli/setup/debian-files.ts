@@ -1,5 +1,5 @@
 /** Makes Debian's tools show this node, and either act on it safely or say what to use. Runs as the server's user. */
-import { appendFileSync, existsSync, lstatSync, mkdirSync, readlinkSync, rmSync, symlinkSync } from "node:fs";
+import { appendFileSync, existsSync, lstatSync, mkdirSync, readlinkSync, symlinkSync, unlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import {
   debianConfigRoot,
@@ -12,7 +12,7 @@ import {
 import { isThere } from "../../postgres/directory/entries.js";
 import { appendLines, changeSettingsFile, editRawFile, splitLines } from "../../postgres/formats/config-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
-import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
+import { readFileIfThere, removeFileSync, replaceFileDurably } from "../../storage/durable-file.js";
 import type { Terminal } from "../output/terminal.js";
 import { debianClusters, debianFile, isUnused, setStartMode, startModeMarker } from "./debian.js";
 import { runSystemCommand } from "./host.js";
@@ -53,8 +53,8 @@ export function releaseDebianCluster(id: string): void {
   for (const file of ["pg_ctl.conf", "environment"].map((name) => join(directory, name)).filter(existsSync))
     editRawFile(file, withoutRefusal);
   const log = join(directory, "log");
-  if (isLink(log) && readlinkSync(log) === logLink) rmSync(log);
-  if (isLink(logLink)) rmSync(logLink);
+  if (isLink(log) && readlinkSync(log) === logLink) unlinkSync(log);
+  if (isLink(logLink)) unlinkSync(logLink);
   replaceFileDurably(debianFile(id, "start.conf"), "auto\n", 0o644);
 }
 
@@ -93,7 +93,7 @@ function addRefusal(file: string, { stopCommand }: Advice): void {
 
 function link(target: string, path: string): void {
   if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === false) return;
-  rmSync(path, { force: true });
+  removeFileSync(path);
   symlinkSync(target, path);
 }
 

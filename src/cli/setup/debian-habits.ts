@@ -1,5 +1,5 @@
 /** Points the habits of Debian's users at this node: pg_lsclusters, pg_ctlcluster, postgresql.service and /var/log/postgresql. */
-import { existsSync, mkdirSync, readdirSync, rmdirSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, rmdirSync, unlinkSync } from "node:fs";
 import { dirname } from "node:path";
 import { debianConfigRoot, listingName } from "../../postgres/config/debian-listing.js";
 import { dataMajor, newestMajor } from "../../postgres/formats/versions.js";
@@ -90,7 +90,7 @@ export function disconnectUnits(): void {
   ]) {
     const path = `${unitDirectory}/${name}`;
     if (!existsSync(path)) continue;
-    rmSync(path);
+    unlinkSync(path);
     if (readdirSync(dirname(path)).length === 0) rmdirSync(dirname(path));
   }
 }

@@ -1,5 +1,5 @@
 /** Stops this machine's Patroni, and keeps it from starting again. */
-import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, renameSync, unlinkSync } from "node:fs";
 import { dirname } from "node:path";
 import { signalUnlessGone } from "../../postgres/os/processes.js";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
@@ -114,6 +114,6 @@ function stopUnitAlone(unit: string): void {
     runSystemCommand("systemctl", "stop", unit);
   } finally {
     // systemd forgets it when a unit is next enabled.
-    rmSync(path);
+    unlinkSync(path);
   }
 }

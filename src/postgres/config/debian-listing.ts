@@ -12,11 +12,10 @@ import {
   readlinkSync,
   renameSync,
   rmdirSync,
-  rmSync,
   symlinkSync,
 } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
-import { fsyncDirectory, readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
+import { fsyncDirectory, readFileIfThere, removeFileSync, replaceFileDurably } from "../../storage/durable-file.js";
 import { changeSettings, changeSettingsFile, parseSettings } from "../formats/config-file.js";
 import { activeSuffix } from "./active-file.js";
 import { authFileKinds, authFilePath, type ConfigPaths, parseList, readStartSettings } from "./start-settings.js";
@@ -65,7 +64,7 @@ export async function refreshListing(paths: ConfigPaths, major: number, root = d
     const [link, target] = [join(wanted, `pg_${kind}.conf`), authFilePath(kind, paths, values)];
     const entry = lstatSync(link, { throwIfNoEntry: false });
     if (link === target || (entry && (!entry.isSymbolicLink() || readlinkSync(link) === target))) continue;
-    rmSync(link, { force: true });
+    removeFileSync(link);
     symlinkSync(target, link);
   }
 }

@@ -9,12 +9,11 @@ import {
   realpathSync,
   renameSync,
   rmdirSync,
-  rmSync,
   symlinkSync,
 } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
 import { type Ground, removeTreeSync } from "../../storage/deletion.js";
-import { fsyncDirectory } from "../../storage/durable-file.js";
+import { fsyncDirectory, removeFileSync } from "../../storage/durable-file.js";
 import { entriesSync } from "../../storage/walk.js";
 import { isMountPoint } from "../volumes/mounts.js";
 import { isStray, removeData, scratchPrefix } from "./strays.js";
@@ -136,7 +135,7 @@ export function isThere(path: string): boolean {
 
 /** Replaces a link atomically. */
 export function relink(link: string, target: string, temporary: string): void {
-  rmSync(temporary, { force: true });
+  removeFileSync(temporary);
   symlinkSync(target, temporary);
   renameSync(temporary, link);
   fsyncDirectory(dirname(link));

@@ -2,12 +2,12 @@
  * Runs an operator's clone command (pgBackRest, WAL-G, a snapshot) and checks the result. It must be a copy of this database
  * and version, from a point in the primary's history, and all WAL since that point must be available.
  */
-import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync } from "node:fs";
 import { lstat } from "node:fs/promises";
 import { join } from "node:path";
 import type pg from "pg";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
-import { readFileIfThere } from "../../storage/durable-file.js";
+import { readFileIfThere, removeFileSync } from "../../storage/durable-file.js";
 import { walk } from "../../storage/walk.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { readSetting, useOwnArchive } from "../config/settings.js";
@@ -226,7 +226,7 @@ async function bringMissingWal(
     await runTool(run).catch((error: unknown) => {
       if (!(error instanceof ToolError)) throw error;
       // A command that was killed may have left a part of the segment.
-      if (error.code === "TOOL_KILLED") rmSync(join(restore.target, "pg_wal", missing), { force: true });
+      if (error.code === "TOOL_KILLED") removeFileSync(join(restore.target, "pg_wal", missing));
       restore.log(`restore_command failed: ${error.message}`);
     });
   }
@@ -234,7 +234,7 @@ async function bringMissingWal(
 
 /** A standby must have no recovery target, and restore_command could fetch WAL from outside the primary's history. */
 function withoutRecoverySettings(target: string): void {
-  rmSync(join(target, "recovery.signal"), { force: true });
+  removeFileSync(join(target, "recovery.signal"));
   const automatic = join(target, "postgresql.auto.conf");
   if (!existsSync(automatic)) return;
   const targets = ["", "_lsn", "_name", "_time", "_xid", "_action", "_timeline", "_inclusive"];

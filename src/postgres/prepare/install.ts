@@ -1,8 +1,7 @@
 /** The phase `move-in`, with which every replacement of a node's data ends. */
 
-import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { replaceFileDurably } from "../../storage/durable-file.js";
+import { removeFileSync, replaceFileDurably } from "../../storage/durable-file.js";
 import { clearPrimaryConninfo } from "../config/settings.js";
 import { moveIn, type Step } from "../directory/entries.js";
 
@@ -10,9 +9,9 @@ import { moveIn, type Step } from "../directory/entries.js";
 export function installData(pgdata: string, from: string, names: readonly string[], step: Step): void {
   // The extension creates this file too, but a start without the extension must not produce a second primary.
   replaceFileDurably(join(pgdata, "standby.signal"), "");
-  rmSync(join(pgdata, "recovery.signal"), { force: true });
+  removeFileSync(join(pgdata, "recovery.signal"));
   step("standby-signal");
-  rmSync(join(from, "postmaster.pid"), { force: true });
+  removeFileSync(join(from, "postmaster.pid"));
   clearPrimaryConninfo(pgdata);
   moveIn(from, pgdata, names, (name) => step(`move-in:${name}`));
 }

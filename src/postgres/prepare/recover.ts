@@ -1,10 +1,10 @@
 /** Brings a stopped server to the clean shutdown that pg_rewind requires, and stages its data. */
 
-import { existsSync, rmSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isUnable } from "../../control/values/unable.js";
-import { markDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { markDurably, removeFileSync, replaceFileDurably } from "../../storage/durable-file.js";
 import { lastConfigFile } from "../config/settings.js";
 import { isThere, makeDirectory, makeLinksAbsolute, moveOut } from "../directory/entries.js";
 import { surveyLayout } from "../directory/layout.js";
@@ -48,8 +48,8 @@ async function recover(rejoin: Rejoin, intent: RejoinIntent): Promise<string | n
   rejoin.enter("recover");
   rejoin.info(`crash recovery (the server was ${before.state})`);
   // Single-user mode refuses to run as a standby.
-  rmSync(join(rejoin.pgdata, "standby.signal"), { force: true });
-  rmSync(join(rejoin.pgdata, "recovery.signal"), { force: true });
+  removeFileSync(join(rejoin.pgdata, "standby.signal"));
+  removeFileSync(join(rejoin.pgdata, "recovery.signal"));
   const failure = await runRecovery(rejoin).finally(() => markDurably(join(rejoin.pgdata, "standby.signal")));
   const after = rejoin.readControl(rejoin.pgdata);
   if (isUnable(after)) return after.why;

@@ -3,9 +3,10 @@
  * pg_rewind has finished. The checks, pg_rewind and replay all read these files, so that each byte is fetched once. pg_rewind does
  * not copy WAL (rewind-relay.ts), and the server starts without an upstream. A returned string says what is missing.
  */
-import { mkdirSync, readdirSync, rmSync } from "node:fs";
+import { mkdirSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { type Unable, unable } from "../../control/values/unable.js";
+import { removeFileSync } from "../../storage/durable-file.js";
 import { isThere } from "../directory/entries.js";
 import { LineagePages, type Pages, visitRecords } from "../formats/record-scan.js";
 import { isSegmentName, segmentNames, segmentOf, type WalRange } from "../formats/wal-chain.js";
@@ -75,7 +76,7 @@ export class ReplayWal {
     for (const name of this.#present.keys()) {
       if (which === "common" && !this.#isCommon(name)) continue;
       const path = join(this.#rejoin.shadow.path, "pg_wal", name);
-      rmSync(path, { force: true });
+      removeFileSync(path);
       linkOrCopy(join(this.#directory, name), path);
     }
   }

@@ -1,5 +1,5 @@
 /** Gives a node the WAL that it needs after pg_rewind. A returned string says what is missing. */
-import { readdirSync, rmSync, statfsSync } from "node:fs";
+import { readdirSync, statfsSync, unlinkSync } from "node:fs";
 import { join } from "node:path";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { type Unable, unable } from "../../control/values/unable.js";
@@ -100,7 +100,7 @@ export async function completeRewoundWal(rejoin: Rejoin, source: Source, wal: Re
 
 function removeSegments(pgdata: string): void {
   const directory = join(pgdata, "pg_wal");
-  for (const name of readdirSync(directory).filter(isSegmentName)) rmSync(join(directory, name));
+  for (const name of readdirSync(directory).filter(isSegmentName)) unlinkSync(join(directory, name));
 }
 
 /**

@@ -4,10 +4,10 @@
  * NAME.deferred is our own, and marks a file that is not archived but must not block the queue. PostgreSQL sees no status then,
  * so a primary's checkpoint queues the file instead of removing it.
  */
-import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, renameSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { fsyncDirectory, isMissing, replaceFileDurably } from "../../storage/durable-file.js";
+import { fsyncDirectory, isMissing, removeFileSync, replaceFileDurably } from "../../storage/durable-file.js";
 
 const isSegment = /^[0-9A-F]{24}$/;
 const statusDirectory = (directory: string) => join(directory, "pg_wal", "archive_status");
@@ -71,7 +71,7 @@ export function requeueDeferred(directory: string): string[] {
     deferred.filter((name) => entries.has(`${name}.done`) || !existsSync(join(directory, "pg_wal", name))),
   );
   for (const name of deferred) {
-    if (archived.has(name)) rmSync(join(notes, `${name}.deferred`), { force: true });
+    if (archived.has(name)) removeFileSync(join(notes, `${name}.deferred`));
     else changeStatus(directory, name, "deferred", "ready");
   }
   return [...archived].filter((name) => entries.has(`${name}.done`));

@@ -8,11 +8,11 @@
  *   file has an archive status (CleanupAfterArchiveRecovery). So we give it one, and archive a copy instead.
  * - A rewind fetches only the newest timeline's file of each segment.
  */
-import { constants, existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { constants, existsSync, readdirSync, writeFileSync } from "node:fs";
 import { copyFile, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { type Lsn, parseLsn } from "../../control/values/lsn.js";
-import { markMeanwhile } from "../../storage/durable-file.js";
+import { markMeanwhile, removeFileSync } from "../../storage/durable-file.js";
 import { readControlFile } from "../formats/control-file.js";
 import { historyForks, isSegmentName, segmentName, segmentOf, timelineName, timelineOf } from "../formats/wal-chain.js";
 import { readHistory } from "./timeline-history.js";
@@ -49,7 +49,7 @@ export class LastSegments {
     if (last === undefined) return;
     // Replay has advanced after all, so these are complete segments. A checkpoint queues a file that has no status.
     for (const name of marked.filter((name) => segmentOf(name, size) < last.lsn / size))
-      rmSync(this.#path("archive_status", `${name}.done`), { force: true });
+      removeFileSync(this.#path("archive_status", `${name}.done`));
 
     // Newest first, because each file is made from its successor.
     for (const [index, { timeline: ended, lsn }] of [...forks.entries()].reverse()) {
@@ -65,7 +65,7 @@ export class LastSegments {
     const name = segmentName(last.timeline, last.lsn / size, size);
     const isArchiving = this.#hasStatus(`${timelineName(timeline)}.history`);
     if (!isArchiving || !marked.includes(name)) return;
-    rmSync(this.#path("archive_status", `${name}.partial.done`), { force: true });
+    removeFileSync(this.#path("archive_status", `${name}.partial.done`));
     await this.#copy(name, `${name}.partial`, size);
     await markMeanwhile(this.#path("archive_status", `${name}.partial.ready`));
   }

@@ -3,12 +3,12 @@
  * into a directory of its own, which takes neither time nor space, and the agent archives it later (prepare/archive.ts).
  */
 
-import { existsSync, linkSync, lstatSync, mkdirSync, readdirSync, rmSync, statSync } from "node:fs";
+import { existsSync, linkSync, lstatSync, mkdirSync, readdirSync, statSync } from "node:fs";
 import { copyFile, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Lsn } from "../../control/values/lsn.js";
 import { removeTreeSync } from "../../storage/deletion.js";
-import { fsyncDirectory, readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
+import { fsyncDirectory, readFileIfThere, removeFileSync, replaceFileDurably } from "../../storage/durable-file.js";
 import { errorCode } from "../../storage/errors.js";
 import { isPostgresName, scratchPrefix } from "../directory/strays.js";
 import { readControlFile } from "../formats/control-file.js";
@@ -125,7 +125,7 @@ export class LeftoverWal {
   }
 
   remove(name: string): void {
-    rmSync(join(this.path, name), { force: true });
+    removeFileSync(join(this.path, name));
   }
 
   /** Returns the names of the files that were left. */

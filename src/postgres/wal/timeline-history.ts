@@ -10,7 +10,7 @@
  * history would claim that the older timeline ends there, and nodes with the same WAL could not follow.
  * Enforces invariant history-is-true.
  */
-import { readdirSync, rmSync } from "node:fs";
+import { readdirSync, unlinkSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Lsn } from "../../control/values/lsn.js";
@@ -169,7 +169,7 @@ export function writeHistory(pgdata: string, timeline: number, history: string):
 export async function writeHistories(copy: string, timeline: number, history: string): Promise<void> {
   const directory = join(copy, "pg_wal");
   const own = timeline === 1 ? [] : [{ timeline, name: `${timelineName(timeline)}.history`, text: history }];
-  for (const name of readdirSync(directory)) if (name.endsWith(".history")) rmSync(join(directory, name));
+  for (const name of readdirSync(directory)) if (name.endsWith(".history")) unlinkSync(join(directory, name));
   for (const file of [...ancestorHistories(history), ...own]) {
     await reserveTimelines(copy, file.timeline - 1);
     replaceFileDurably(join(directory, file.name), file.text);

@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { removeData } from "../../../src/postgres/directory/strays.js";
 import { emptyDirectory, removeTree, removeTreeSync } from "../../../src/storage/deletion.js";
+import { removeFileSync } from "../../../src/storage/durable-file.js";
 
 /** Creates `data` with the given files and modes, and a link from it to a directory that must survive. */
 function tree(t: TestContext, files: Record<string, number>) {
@@ -84,4 +85,12 @@ test("the removal of a database spares stray files and a rejoin's scratch space,
     "lost+found/1259",
   ];
   assert.deepEqual(left(), ["data", ...spared.map((name) => `data/${name}`), ...other]);
+});
+
+test("removeFileSync removes a file or a dangling link, accepts a missing one, and keeps the system's error code", (t) => {
+  const { data, left } = tree(t, { "1259": 0o600 });
+  symlinkSync("missing", join(data, "dangling"));
+  for (const name of ["1259", "16384", "dangling", "missing"]) removeFileSync(join(data, name));
+  assert.throws(() => removeFileSync(data), { code: "EISDIR" });
+  assert.deepEqual(left(), ["data", ...other]);
 });

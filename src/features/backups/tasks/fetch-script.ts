@@ -1,9 +1,10 @@
 /** The restore_command of a private recovery. */
 
-import { existsSync, mkdirSync, rmSync, statfsSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, statfsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { timelineName } from "../../../postgres/formats/wal-chain.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
+import { removeFileSync } from "../../../storage/durable-file.js";
 import { availableBytes } from "../../../storage/free-space.js";
 import { optionsOf, type Repository } from "../adapters/config-file.js";
 import { prefetchOptions } from "../state/transfers.js";
@@ -102,7 +103,7 @@ mv "$file" "$2" || exit 255
 
 /** Call this before each start. The script then notes the settings that the server begins with. */
 export function forgetSettings(directory: string): void {
-  rmSync(join(directory, workDirectory, "settings"), { force: true });
+  removeFileSync(join(directory, workDirectory, "settings"));
 }
 
 /** True if the archive lacked this segment when the script looked for it. */

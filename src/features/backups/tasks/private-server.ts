@@ -4,7 +4,7 @@
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { existsSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, renameSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -23,6 +23,7 @@ import { isolation, noWorkers, readableLog, type Settings } from "../../../postg
 import { runTool } from "../../../postgres/server/tools.js";
 import { backgroundTransfers, endBackgroundTransfers } from "../../../postgres/wal/background-transfers.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
+import { removeFileSync } from "../../../storage/durable-file.js";
 import { errorCode } from "../../../storage/errors.js";
 import { BackupError } from "../state/errors.js";
 import { workDirectory } from "./fetch-script.js";
@@ -196,7 +197,7 @@ export class PrivateServer {
     await endBackgroundTransfers(this.#fetchDirectory);
     this.#process.stderr?.destroy();
     this.#rename("postgresql.auto.conf.restored", "postgresql.auto.conf");
-    rmSync(join(this.#options.directory, "postmaster.opts"), { force: true });
+    removeFileSync(join(this.#options.directory, "postmaster.opts"));
     removeTreeSync(this.#home, "own");
     return mode === "fast" && this.#process.exitCode === 0;
   }

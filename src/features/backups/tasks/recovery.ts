@@ -8,8 +8,8 @@ import {
   readdirSync,
   readlinkSync,
   renameSync,
-  rmSync,
   symlinkSync,
+  unlinkSync,
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
@@ -24,7 +24,7 @@ import {
   readHistory,
 } from "../../../postgres/wal/timeline-history.js";
 import { removeTreeSync } from "../../../storage/deletion.js";
-import { fsyncDirectory, replaceFileDurably } from "../../../storage/durable-file.js";
+import { fsyncDirectory, removeFileSync, replaceFileDurably } from "../../../storage/durable-file.js";
 import { errorCode } from "../../../storage/errors.js";
 import type { Repository } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
@@ -180,8 +180,8 @@ function forgetEarlierWal(directory: string, timeline: number): void {
   const wal = join(directory, "pg_wal");
   for (const name of readdirSync(wal)) {
     if (timelineOf(name) === 0 || timelineOf(name) >= timeline) continue;
-    rmSync(join(wal, "archive_status", `${name}.ready`), { force: true });
-    if (name.endsWith(".partial")) rmSync(join(wal, name));
+    removeFileSync(join(wal, "archive_status", `${name}.ready`));
+    if (name.endsWith(".partial")) unlinkSync(join(wal, name));
     else leaveToItsSource(directory, name);
   }
 }

@@ -1,6 +1,6 @@
 /** Restores the files of a backup into a directory of their own. */
 
-import { existsSync, mkdirSync, rmSync, statfsSync } from "node:fs";
+import { existsSync, mkdirSync, statfsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Deadline } from "../../../postgres/deadline.js";
@@ -9,6 +9,7 @@ import { endAtOnce, serversIn } from "../../../postgres/os/processes.js";
 import type { Bytes } from "../../../postgres/server/tools.js";
 import { endBackgroundTransfers } from "../../../postgres/wal/background-transfers.js";
 import { emptyDirectory } from "../../../storage/deletion.js";
+import { removeFileSync } from "../../../storage/durable-file.js";
 import { availableBytes } from "../../../storage/free-space.js";
 import type { Repository } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
@@ -35,7 +36,7 @@ export async function restoreFiles(repository: Repository, plan: RestorePlan, op
   await requireSupported(plan.major);
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   await endServersIn(directory);
-  rmSync(join(directory, "postmaster.pid"), { force: true });
+  removeFileSync(join(directory, "postmaster.pid"));
   // pgBackRest compares files only in what it recognizes as a data directory.
   const isResumed = ["PG_VERSION", "backup.manifest"].some((name) => existsSync(join(directory, name)));
   if (!isResumed) emptyDirectory(directory, "own");
@@ -61,7 +62,7 @@ export async function restoreFiles(repository: Repository, plan: RestorePlan, op
     const message = `could not restore backup ${plan.backup.label}: ${error.message}`;
     throw new BackupError(error.code, message, error.hint || earlierBackupHint);
   });
-  for (const name of ["recovery.signal", "standby.signal"]) rmSync(join(directory, name), { force: true });
+  for (const name of ["recovery.signal", "standby.signal"]) removeFileSync(join(directory, name));
   const written = { restore_command: null, recovery_target: null, recovery_target_timeline: null };
   changeSettingsFile(join(directory, "postgresql.auto.conf"), written);
 }

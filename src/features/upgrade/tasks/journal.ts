@@ -1,12 +1,18 @@
 /** The changes that an upgrade makes outside its workspace before the commit, and their undoing. */
 
-import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, renameSync } from "node:fs";
 import { dirname, join } from "node:path";
 import pg from "pg";
 import { createStandbySignal } from "../../../postgres/config/standby-signal.js";
 import { dataMajor } from "../../../postgres/formats/versions.js";
 import { removeTree } from "../../../storage/deletion.js";
-import { copyFileDurably, fsyncDirectory, markDurably, removeFileDurably } from "../../../storage/durable-file.js";
+import {
+  copyFileDurably,
+  fsyncDirectory,
+  markDurably,
+  removeFileDurably,
+  removeFileSync,
+} from "../../../storage/durable-file.js";
 import { UpgradeError } from "./errors.js";
 import { requireFitForOld } from "./linked-files.js";
 import { isolatedSettings } from "./pg-upgrade.js";
@@ -61,7 +67,7 @@ export async function revokeBackupGrant(
 export function restoreStartOptions(pgdata: string, space: Workspace): void {
   const saved = join(space.root, startOptions);
   if (existsSync(saved)) copyFileDurably(saved, join(pgdata, startOptions));
-  else rmSync(join(pgdata, startOptions), { force: true });
+  else removeFileSync(join(pgdata, startOptions));
 }
 
 /** Puts the finished directory where the swap expects it. */
@@ -106,7 +112,7 @@ async function undoChanges(pgdata: string, space: Workspace, spec: UpgradeSpec):
   restoreSlots(pgdata, savedSlots(space));
   if (existsSync(revokedNote(space))) {
     const old = { ...spec.old, pgdata };
-    rmSync(join(pgdata, "standby.signal"), { force: true });
+    removeFileSync(join(pgdata, "standby.signal"));
     const grant = `GRANT ${backupPrivilege} TO ${lostBackupRoles(spec)}`;
     await runStatements(space, old, spec.database, [grant], isolatedSettings(old));
   }
