@@ -90,9 +90,14 @@ const patroniCommands = new Map([
 function addUsageHints(command: Command, path = command.name()): void {
   const write = command.configureOutput().writeErr;
   command.showHelpAfterError(`Try "${path} --help" for more information.`).configureOutput({
-    outputError: (text) => write?.(text + (adviceFor(command, text) ?? "")),
+    outputError: (text) => write?.(withoutExcessArguments(text) + (adviceFor(command, text) ?? "")),
   });
   for (const child of command.commands) addUsageHints(child, `${path} ${child.name()}`);
+}
+
+/** Commander lists the excess arguments. They can hold a password, if a connection string was not quoted. */
+function withoutExcessArguments(error: string): string {
+  return error.replace(/^(error: too many arguments.*? but got \d+): .*/s, "$1.\n");
 }
 
 function adviceFor(command: Command, error: string): string | null {

@@ -219,6 +219,14 @@ test("watch rejects an invalid interval", () => {
   assert.match(stderr, /'soon' is invalid.*Expected a duration from 1 to 3600/);
 });
 
+test("the error about excess arguments does not repeat them", () => {
+  const words = [main, "watch", "1", "password=hunter2"];
+  const { status, stderr } = spawnSync(process.execPath, words, { encoding: "utf8" });
+  assert.equal(status, 2);
+  assert.match(stderr, /^error: too many arguments for 'watch'\. Expected 1 argument but got 2\.\n/);
+  assert.doesNotMatch(stderr, /hunter2/);
+});
+
 test("a closed standard output ends a command quietly, but a closed standard error does not", () => {
   const run = (action: string, redirection: string) => {
     // Written again and again, as the first writes may come before the reader has gone.
