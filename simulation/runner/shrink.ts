@@ -151,10 +151,6 @@ class Shrinking {
 
 function keptOf(injected: readonly Injected[]): Kept {
   const kept = new Map<FaultKind, Set<number>>();
-  for (const { kind, number } of injected) {
-    const numbers = kept.get(kind);
-    if (numbers === undefined) kept.set(kind, new Set([number]));
-    else numbers.add(number);
-  }
+  for (const { kind, number } of injected) kept.getOrInsert(kind, new Set()).add(number);
   return kept;
 }

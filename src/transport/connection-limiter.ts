@@ -118,9 +118,7 @@ export class ConnectionLimiter {
   }
 
   #take(address: string, socket: Socket): void {
-    const crowd = this.#seated.get(address);
-    if (crowd === undefined) this.#seated.set(address, [socket]);
-    else crowd.push(socket);
+    this.#seated.getOrInsert(address, []).push(socket);
     this.#count += 1;
   }
 

@@ -76,7 +76,7 @@ export async function settle(load: Load, loss: AllowedLoss): Promise<void> {
 
 /** No statement sent after the first acknowledgement under a newer token was acknowledged under an older one. */
 export function expectOneWriterAtATime(acknowledged: readonly Acknowledged[]): void {
-  const tenures = [...byToken(acknowledged)]
+  const tenures = [...Map.groupBy(acknowledged, ({ token }) => token)]
     .map(([token, rows]) => ({ token: parseToken(token), rows }))
     .sort((a, b) => compareTokens(a.token, b.token));
   let previous: Acknowledged | null = null;
@@ -92,16 +92,6 @@ export function expectOneWriterAtATime(acknowledged: readonly Acknowledged[]): v
     }
     previous = rows.reduce((a, b) => (b.sentMs > a.sentMs ? b : a));
   }
-}
-
-function byToken(acknowledged: readonly Acknowledged[]): Map<string, Acknowledged[]> {
-  const groups = new Map<string, Acknowledged[]>();
-  for (const row of acknowledged) {
-    const group = groups.get(row.token);
-    if (group === undefined) groups.set(row.token, [row]);
-    else group.push(row);
-  }
-  return groups;
 }
 
 /** What the clients know, against the `ids` that are there. */
@@ -123,7 +113,7 @@ export function expectRows(
     );
     return;
   }
-  for (const [token, gone] of byToken(lost)) expectLostEnd(token, gone, acknowledged, ids);
+  for (const [token, gone] of Map.groupBy(lost, ({ token }) => token)) expectLostEnd(token, gone, acknowledged, ids);
 }
 
 /** What the replaced primary had not sent on yet is the end of its rows: nothing that survived came after it. */

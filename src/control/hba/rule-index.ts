@@ -64,11 +64,7 @@ export class RuleIndex<Rule extends HbaRule> {
   #index(keysOf: (rule: Rule) => readonly string[]): Positions {
     const positions: Positions = new Map();
     this.#rules.forEach((rule, position) => {
-      for (const key of keysOf(rule)) {
-        const known = positions.get(key);
-        if (known === undefined) positions.set(key, [position]);
-        else known.push(position);
-      }
+      for (const key of keysOf(rule)) positions.getOrInsert(key, []).push(position);
     });
     return positions;
   }

@@ -116,7 +116,6 @@ export async function openParcel(fetch: FetchPart, systemIdentifier: string): Pr
       yield piece;
     }
   }
-  const header: Buffer[] = [];
-  for await (const piece of read(index.manifestBytes)) header.push(piece);
+  const header = await Array.fromAsync(read(index.manifestBytes));
   return { manifest: v.parse(manifestSchema, JSON.parse(Buffer.concat(header).toString())), read };
 }
