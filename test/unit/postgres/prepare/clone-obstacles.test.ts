@@ -1,16 +1,17 @@
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { findCloneObstacles } from "../../../../src/postgres/prepare/clone-obstacles.js";
+import { removeTreeSync } from "../../../../src/storage/deletion.js";
 
 // Root can read everything. Each test file has its own process.
 if (process.getuid?.() === 0) process.setuid?.(65534);
 
 test("findCloneObstacles reports what a base backup fails on, and nothing that it skips", async (t) => {
   const root = mkdtempSync(join(tmpdir(), "pg_replica-copyable-"));
-  t.after(() => rmSync(root, { recursive: true }));
+  t.after(() => removeTreeSync(root, "own"));
   const pgdata = join(root, "data");
   const add = (path: string, mode: number) => {
     mkdirSync(dirname(join(pgdata, path)), { recursive: true });
