@@ -243,6 +243,33 @@ test("a client that waits for a primary when HAProxy's program is replaced reach
   assert.equal(await connecting.server, "c");
 });
 
+test("HAProxy is not reloaded until its waiting clients have reached their targets", async (context) => {
+  const proxy = await startProxy(context);
+  const { haproxy, goal, settings, directory, primaryPort, readPort, restart, reloadWith, reloads } = proxy;
+  const { config, worker } = haproxyPaths(directory);
+  const outdated = readFileSync(config, "utf8").replace(/description .*/, "description old");
+  const { routing, ...rest } = goal("a", "c");
+  const withoutRules = { ...rest, routing: { ...routing, verdicts: { primary: null, read: null } } };
+  for (const [listener, port, target] of [
+    ["primary", primaryPort, "a"],
+    ["read", readPort, "c"],
+  ] as const) {
+    const before = reloads();
+    rmSync(config);
+    writeProxySettings(directory, settings);
+    writeFileSync(config, outdated);
+    await restart();
+    const { server } = await open(port);
+    const isWaiting = async () =>
+      (await text(connect(worker).end("show sess\n"))).includes(`be=${listener} srv=WAITING`);
+    await waitFor("the client to wait", isWaiting);
+    await haproxy.converge(withoutRules);
+    assert.equal(reloads(), before);
+    await reloadWith(goal("a", "c"));
+    assert.equal(await server, target);
+  }
+});
+
 test("sessions from before a reload keep their servers, and leave a replaced primary and a stale standby", async (context) => {
   const proxy = await startProxy(context);
   const { haproxy, goal, primaryPort, readPort, convergeUntil } = proxy;

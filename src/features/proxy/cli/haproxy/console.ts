@@ -75,6 +75,11 @@ export class HaproxyConsole {
     await this.#run([`${refuses ? "enable" : "disable"} server ${listener}/${refusingServer}`]);
   }
 
+  async hasWaitingSessions(): Promise<boolean> {
+    const sessions = await ask(this.#paths.worker, "show sess");
+    return listeners.some((listener) => sessionsElsewhere(sessions, listener, []).some(({ isWaiting }) => isWaiting));
+  }
+
   /** True if the listener has had servers besides `kept`, and no client is still connecting to one of those. */
   async isReadyToClose(listener: Listener, kept: readonly string[]): Promise<boolean> {
     if ([...(await this.#servers(listener)).keys()].every((name) => kept.includes(name))) return false;

@@ -172,6 +172,8 @@ export class Haproxy {
     const errors = await Promise.all(used.map(({ ip, port }) => tryConnect(ip ?? "", port, connectAttemptMs)));
     if (errors.some((error) => error !== null)) return;
     if (performance.now() >= this.#reloadAfterMs) {
+      // They lack the access rules, or have only just been released. `closeSessions` would end them in a former worker.
+      if (await this.#console.hasWaitingSessions()) return;
       await this.#console.reload();
       const wait = await waitUntil(reloadTimeoutMs, 10, async () => (await this.#console.worker()).pid !== pid);
       if (wait.kind === "met") {
