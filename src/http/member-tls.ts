@@ -16,7 +16,7 @@ export const memberServerName = "member.pg-replica.invalid";
  * `SNICallback` on the HTTPS server would not do, because Node.js can still show the default certificate if its key has another type.
  */
 export function asksForMember(socket: Socket): boolean {
-  const hello: Buffer = socket.read();
+  const hello: Buffer = socket.read(socket.readableLength);
   socket.unshift(hello);
   return hello.includes(memberServerName);
 }

@@ -12,7 +12,7 @@ function setup(timeoutMs = 60_000) {
   const started: Array<[number, string]> = [];
   startAtFirstInput(socket as unknown as Socket, {
     takeTurn: () => new Promise((begin) => asked.push(begin)),
-    start: (first) => started.push([first, String(socket.read())]),
+    start: (first) => started.push([first, String(socket.read(socket.readableLength))]),
     timeoutMs,
   });
   return { socket, asked, started };
