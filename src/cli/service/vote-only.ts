@@ -1,7 +1,6 @@
 /** Keeps a node's vote during `prepare`, with an agent that has outlived the server or else with a new process. */
 
 import { spawn } from "node:child_process";
-import { createInterface } from "node:readline";
 import type { Writable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import { compatibilityKey, type VoteOnlyReply, type VoteOnlyRequest } from "../../agent/adapters/vote-only-request.js";
@@ -9,6 +8,7 @@ import { exitTurnTimeoutMs } from "../../control/membership/exit-turn.js";
 import { nextPauseMs } from "../../control/values/backoff.js";
 import { signalUnlessGone } from "../../postgres/os/processes.js";
 import type { Assistant } from "../../postgres/prepare/index.js";
+import { onLines } from "../../storage/lines.js";
 import { callHolder } from "../../storage/state-dir-lock.js";
 import { exitCodes } from "../errors.js";
 import type { TransferProgress } from "../output/progress.js";
@@ -140,15 +140,14 @@ export async function engageSurvivor(
   socket.setTimeout(answerTimeoutMs, () => socket.destroy());
   return new Promise((resolve) => {
     void exit.then(() => resolve(null));
-    createInterface({ input: socket })
-      .on("error", () => undefined)
-      .on("line", (line) => {
-        const news = parseNews(line);
-        if ("log" in news) process.stderr.write(news.log);
-        else if ("exitCode" in news) ending = { kind: "exited", code: news.exitCode };
-        else if ("isBusy" in news) onBusy?.();
-        else resolve({ input: socket.setTimeout(0), exit, signal: (name) => signalUnlessGone(pid, name) });
-      });
+    socket.on("error", () => undefined);
+    onLines(socket, (line) => {
+      const news = parseNews(line);
+      if ("log" in news) process.stderr.write(news.log);
+      else if ("exitCode" in news) ending = { kind: "exited", code: news.exitCode };
+      else if ("isBusy" in news) onBusy?.();
+      else resolve({ input: socket.setTimeout(0), exit, signal: (name) => signalUnlessGone(pid, name) });
+    });
   });
 }
 

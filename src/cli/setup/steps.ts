@@ -8,12 +8,12 @@ import { once } from "node:events";
 import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { initCluster } from "../../postgres/bootstrap/init.js";
 import { debianConfigRoot } from "../../postgres/config/debian-listing.js";
 import { checkStartup } from "../../postgres/config/startup-check.js";
 import { removeTreeSync } from "../../storage/deletion.js";
+import { onLines } from "../../storage/lines.js";
 import type { TokenContents } from "../../transport/join-token.js";
 import { CliError, describeError, exitCodeOf, exitCodes, hintOf } from "../errors.js";
 import { initdbArguments } from "../node/initdb-options.js";
@@ -122,11 +122,10 @@ export async function serveStep<T>(
   perform: (step: T, terminal: Terminal) => Promise<unknown>,
 ): Promise<void> {
   becomeServerUser();
-  const input = createInterface({ input: process.stdin });
-  const [line] = await once(input, "line");
+  const line = await new Promise<string>((resolve) => onLines(process.stdin, resolve));
   // An orphaned initdb or pg_basebackup would interfere with the next attempt.
   const abort = () => process.kill(-process.pid, "SIGKILL");
-  input.once("close", abort);
+  process.stdin.once("end", abort);
   try {
     // What init and join print is advice on starting the node, which setup does itself.
     const result = await perform(JSON.parse(line), {
@@ -139,7 +138,7 @@ export async function serveStep<T>(
     terminal.print(JSON.stringify({ message: describeError(error), hint: hintOf(error) } satisfies Failure));
     process.exitCode = exitCodeOf(error);
   } finally {
-    input.off("close", abort);
+    process.stdin.off("end", abort);
     process.stdin.destroy();
   }
 }

@@ -3,9 +3,10 @@
 import { spawn } from "node:child_process";
 import { accessSync, constants, existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
+import { finished } from "node:stream/promises";
 import { emptyDirectory } from "../../storage/deletion.js";
+import { onLines } from "../../storage/lines.js";
 import { awaitedCheckpoint } from "../client/awaited-checkpoint.js";
 import {
   ConninfoError,
@@ -172,9 +173,10 @@ export function expandCommand(command: string, values: Readonly<Record<string, s
   return command.replace(/%(.)/g, (found, letter: string) => (letter === "%" ? "%" : (values[letter] ?? found)));
 }
 
-async function readLines(stream: Readable, take: (line: string) => void): Promise<void> {
-  // readline also splits at \r, which ends progress lines.
-  for await (const line of createInterface({ input: stream, crlfDelay: 0 })) take(line);
+/** Resolves at the end of the stream. A carriage return ends a progress line. */
+function readLines(stream: Readable, take: (line: string) => void): Promise<void> {
+  onLines(stream, take, /\r\n?|\n/);
+  return finished(stream).catch(() => undefined);
 }
 
 /** `12345/67890 kB (18%), 0/1 tablespace`, as pg_basebackup and pg_rewind write it. */

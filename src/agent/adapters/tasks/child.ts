@@ -3,6 +3,7 @@
 import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { runtimeOptions } from "../../../postgres/server/runtime.js";
+import { onLines } from "../../../storage/lines.js";
 import { AgentError } from "../../errors.js";
 import { unprotect } from "../oom-score.js";
 import { type TaskMessage, type TaskRunner, taskWord } from "./protocol.js";
@@ -21,21 +22,18 @@ export function inChildProcess(programFd: number | null): TaskRunner {
       });
       unprotect(child.pid);
       let outcome: TaskMessage | undefined;
-      let partial = "";
       let errors = "";
       const cancel = () => child.stdin?.end();
       const fail = (how: string) => reject(new AgentError("task-failed", `the process for "${request.name}" ${how}`));
       signal?.addEventListener("abort", cancel);
       // The streams are missing if the agent is out of file descriptors; an "error" event follows.
       child.stdin?.on("error", () => undefined).write(`${JSON.stringify(request)}\n`);
-      child.stdout?.setEncoding("utf8").on("data", (chunk: string) => {
-        const lines = (partial + chunk).split("\n");
-        partial = lines.pop() ?? "";
-        for (const message of lines.flatMap(parseMessage)) {
-          if (message.type === "progress") onProgress?.(message.value);
-          else outcome = message;
-        }
-      });
+      if (child.stdout)
+        onLines(child.stdout, (line) => {
+          const message = parseMessage(line);
+          if (message?.type === "progress") onProgress?.(message.value);
+          else outcome = message ?? outcome;
+        });
       child.stderr?.setEncoding("utf8").on("data", (chunk: string) => {
         errors = (errors + chunk).slice(-maxErrorLength);
       });
@@ -50,11 +48,11 @@ export function inChildProcess(programFd: number | null): TaskRunner {
 }
 
 /** A module that NODE_OPTIONS preloads may print lines of its own. */
-function parseMessage(line: string): TaskMessage[] {
+function parseMessage(line: string): TaskMessage | null {
   try {
     const message = JSON.parse(line) as TaskMessage;
-    return ["progress", "result", "error"].includes(message.type) ? [message] : [];
+    return ["progress", "result", "error"].includes(message.type) ? message : null;
   } catch {
-    return [];
+    return null;
   }
 }

@@ -1,9 +1,10 @@
 /** The task's side of `protocol.ts`. Standard input stays open for as long as the agent wants the result. */
-import { createInterface } from "node:readline";
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../../control/errors.js";
 import { useLibpqOf } from "../../../postgres/client/libpq.js";
 import { endAtOnce, runningPids, seesSameFile, statFields, titleOf } from "../../../postgres/os/processes.js";
+import { onLines } from "../../../storage/lines.js";
 import type { Task, TaskContext } from "./features.js";
 import { type TaskMessage, type TaskRequest, taskWord } from "./protocol.js";
 
@@ -14,17 +15,17 @@ export function serveTask(table: Readonly<Record<string, Task>>): void {
   const wanted = new AbortController();
   const send = (message: TaskMessage, then?: () => void) => process.stdout.write(`${JSON.stringify(message)}\n`, then);
   process.stdout.on("error", () => undefined);
-  createInterface({ input: process.stdin })
-    .once("line", async (line) => {
-      const request = JSON.parse(line) as TaskRequest;
-      useLibpqOf(request.bindir);
-      const progress = (value: unknown) => void send({ type: "progress", value });
-      send(await perform(table, request, { signal: wanted.signal, progress }), () => process.exit(0));
-    })
-    .once("close", () => {
-      wanted.abort();
-      setTimeout(() => process.exit(1), cleanupMs).unref();
-    });
+  // The request is the only line.
+  onLines(process.stdin, async (line) => {
+    const request = JSON.parse(line) as TaskRequest;
+    useLibpqOf(request.bindir);
+    const progress = (value: unknown) => void send({ type: "progress", value });
+    send(await perform(table, request, { signal: wanted.signal, progress }), () => process.exit(0));
+  });
+  process.stdin.once("end", () => {
+    wanted.abort();
+    setTimeout(() => process.exit(1), cleanupMs).unref();
+  });
 }
 
 /** Never rejects. */

@@ -7,7 +7,6 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdtempSync, renameSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
@@ -25,6 +24,7 @@ import { backgroundTransfers, endBackgroundTransfers } from "../../../postgres/w
 import { removeTreeSync } from "../../../storage/deletion.js";
 import { removeFileSync } from "../../../storage/durable-file.js";
 import { errorCode } from "../../../storage/errors.js";
+import { onLines } from "../../../storage/lines.js";
 import { BackupError } from "../state/errors.js";
 import { workDirectory } from "./fetch-script.js";
 import type { RunOptions } from "./pgbackrest.js";
@@ -99,7 +99,7 @@ export class PrivateServer {
       killSignal: "SIGQUIT",
     });
     this.#process.on("error", ({ message }) => this.#note(`FATAL:  ${message}`));
-    createInterface({ input: this.#process.stderr as Readable }).on("line", (line) => this.#note(line));
+    onLines(this.#process.stderr as Readable, (line) => this.#note(line));
     this.#exited = new Promise((resolve) => {
       // "close" would follow only when a hung restore_command has ended too.
       const end = () => {
