@@ -149,6 +149,7 @@ function delayedStandby(name: string, quorum: boolean): Scenario {
     async run(script) {
       const primary = await script.steady();
       const [delayed, other] = standbysOf(script, primary);
+      if (quorum) await script.until("a set with it", () => script.state.durability.members.includes(delayed.id));
       await script.acknowledged();
       await script.tag(delayed.id, { failoverPriority: 200 });
       delayed.delayReplay(hourMs);

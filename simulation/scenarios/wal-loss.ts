@@ -179,7 +179,8 @@ const standbyForgetsBeforeOperator: Scenario = {
 export const chosenStandbyForgets: Scenario = {
   name: "chosen-standby-loses-wal",
   text: "A standby that restarts with less WAL than it was chosen with is not promoted.",
-  knobs,
+  // The primary's last WAL would otherwise bring the other standby level.
+  knobs: { ...knobs, withoutHandover: [1, 2, 3] },
   async run(script) {
     const [primary, ahead, behind] = await confirmOnOneStandby(script);
     primary.offUntilMs = script.world.nowMs + 2 * script.leaseMs;

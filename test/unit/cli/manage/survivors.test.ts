@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { describeLosses, findSurvivors, refuseOthers, type Survivor } from "../../../../src/cli/manage/survivors.js";
 import { emptyNodeListener } from "../../../../src/cli/node/discover.js";
+import { disabledSubscriptionsText } from "../../../../src/control/failover/lineage/subscriptions.js";
 import { describePoolerKeys } from "../../../../src/features/proxy/cli/program.js";
 import { quorumCluster } from "../../control/fixtures.js";
 import { primaryView } from "../../http/fake-view.js";
@@ -54,6 +55,7 @@ test("an operator is told what may be lost, and which nodes may have more WAL", 
   const control = { minRecoveryPoint: "0/8000", checkpointLsn: "0/7000" };
   assert.deepEqual(describeLosses(state, own, control, [survivor(state.clusterId), { member: other, view: null }]), [
     "Quorum mode was on: commits were acknowledged once 2 of 3 nodes had them. Some may be on a, c only.",
+    disabledSubscriptionsText,
     "c is alive and has WAL up to 0/9000, while b has at least 0/8000: if it has more WAL, run force-quorum on that node instead.",
     "c is alive: if it has more WAL, run force-quorum on that node instead.",
   ]);
