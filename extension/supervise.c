@@ -9,7 +9,6 @@
  *
  *	 pg_replica_supervise COMMAND...		 runs the command, and then the plan that it wrote, if any
  *	 pg_replica_supervise --plan WORD...	 runs the plan, after the command has replaced itself with this program
- *	 pg_replica_supervise --child WORD...	 the same, but ends with its parent, a command that could not replace itself
  *
  * The words of a plan are the data directory, the directory of the server's programs, the log file or "", the restart
  * delay, and three lists that each begin with their length: the pg_replica command, the arguments for prepare, and the
@@ -548,16 +547,13 @@ int
 main(int argc, char **argv)
 {
 	Plan		plan;
-	bool		is_child = argc > 1 && strcmp(argv[1], "--child") == 0;
 
 	take_signals();
 	/* Otherwise a file that is opened later would take the place of a closed standard stream. */
 	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++)
 		if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDWR) < 0)
 			return EXIT_FAILED;
-	if (is_child)
-		prctl(PR_SET_PDEATHSIG, SIGKILL);
-	if (is_child || (argc > 1 && strcmp(argv[1], "--plan") == 0))
+	if (argc > 1 && strcmp(argv[1], "--plan") == 0)
 	{
 		Words		words = {argc - 2, argv + 2};
 

@@ -23,13 +23,15 @@ const leaveOut = (filter) => ({
 });
 
 const { version, engines } = JSON.parse(readFileSync(file("package.json"), "utf8"));
-const nodeMajor = Number(engines.node.replace(">=", ""));
-const target = `node${nodeMajor}`;
+const oldestNode = engines.node.replace(">=", "");
+const target = `node${oldestNode}`;
+
+const asNumber = (release) => release.split(".").reduce((major, minor) => major * 1000 + Number(minor));
 
 /** Comes first in every program. An older Node.js might otherwise run until a failover needs a function that it lacks. */
-const versionCheck = `if (parseInt(process.versions.node) < ${nodeMajor}) {
+const versionCheck = `if (process.versions.node.split(".", 2).reduce((major, minor) => major * 1000 + +minor) < ${asNumber(oldestNode)}) {
   console.error(\`error: \${process.execPath} is Node.js \${process.versions.node}, which is too old for pg_replica
-hint: Install Node.js ${nodeMajor} or later, and then install pg_replica again. Check pg_replica.node_path and PG_REPLICA_NODE_PATH if they are set.\`);
+hint: Install Node.js ${oldestNode} or later, and then install pg_replica again. Check pg_replica.node_path and PG_REPLICA_NODE_PATH if they are set.\`);
   process.exit(1);
 }`;
 

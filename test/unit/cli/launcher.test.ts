@@ -51,11 +51,11 @@ test("the launcher ignores the cache of another release of Node.js", (context) =
 
 test("every program refuses an old Node.js before it does anything else", (context) => {
   const { path } = install(context);
-  writeFileSync(path("old.cjs"), 'Object.defineProperty(process.versions, "node", { value: "24.1.0" });');
+  writeFileSync(path("old.cjs"), 'Object.defineProperty(process.versions, "node", { value: "26.0.9" });');
   for (const program of ["launcher.cjs", "pg_replica.mjs", "agent/agent.cjs", "agent/tasks.cjs"]) {
     const { status, stdout, stderr } = node("--require", path("old.cjs"), join("dist", program), "--version");
     assert.deepEqual([status, stdout], [1, ""], program);
-    assert.match(stderr, /^error: .* is Node\.js 24\.1\.0, which is too old.*\nhint: Install Node\.js 26 or later/);
+    assert.match(stderr, /^error: .* is Node\.js 26\.0\.9, which is too old.*\nhint: Install Node\.js 26\.1 or later/);
   }
 });
 
