@@ -266,6 +266,8 @@ export const otherMessages: Readonly<Record<string, readonly string[]>> = {
   "HAProxy and PgBouncer": ["# old workers", "Can't find backend", "not paused", "server login has been failing"],
   "npm packages": [
     "Query read timeout",
+    "but got",
+    "error: too many arguments",
     "too many arguments",
     "unknown command '",
     "unknown option '--leader",
