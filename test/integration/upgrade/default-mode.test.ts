@@ -1,4 +1,5 @@
 // A cluster of 0.9.0 that never chose a mode enters quorum mode at the end of its upgrade, and no client notices.
+// @postgres installed
 
 import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
