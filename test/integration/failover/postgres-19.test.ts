@@ -12,7 +12,7 @@ import { useCluster } from "../../harness/scenario.js";
 import { findPlace, Server } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectSameAnswer, names } from "../../support/checks.js";
-import { pgReplica } from "../../support/commands.js";
+import { pgReplica, succeed } from "../../support/commands.js";
 import { consume, deadlineMs, insert, roles, waitForCopies, waitUntilTrue } from "../../support/slots.js";
 
 const settings = { wal_level: "replica", track_commit_timestamp: "on", authentication_timeout: "10min" };
@@ -106,6 +106,9 @@ scenario("a promotion ends the sessions whose clients have stalled, and keeps an
 
 scenario("WAIT FOR LSN shows a client its own write, unless a failover has lost it", async (cluster) => {
   const { primary, next, other } = await roles(cluster);
+  // Only in asynchronous mode can a failover lose an acknowledged write.
+  await succeed(cluster, primary, "config", "set", "pg_replica.synchronous=async", "--yes");
+  await waitUntilTrue(cluster, primary, "current_setting('synchronous_standby_names') = ''");
   const write = async (node: string, from: number, to = from) => {
     await insert(cluster, node, from, to);
     return String((await ask(cluster, node, "SELECT pg_current_wal_insert_lsn() AS lsn"))[0]?.lsn);

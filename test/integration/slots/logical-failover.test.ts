@@ -137,6 +137,10 @@ scenario("an accepted loss disables the subscription, and a later switchover doe
   const { primary, next } = await roles(cluster);
   const isEnabled = async (node: string) =>
     (await ask(cluster, node, "SELECT subenabled FROM pg_subscription"))[0]?.subenabled;
+  // From PostgreSQL 16 on, this consumer would go on reading from the former primary, and advance only that copy of its slot.
+  await outside.value("ALTER SUBSCRIPTION outbound DISABLE");
+  await waitOutside("NOT EXISTS (SELECT FROM pg_stat_subscription WHERE pid IS NOT NULL)");
+  await waitForCopies(cluster, ["outbound"]);
   await succeed(cluster, primary, "pause", "--yes");
   await cluster.node(primary).killHost();
   await succeed(cluster, next, "failover", "--candidate", next, "--allow-data-loss", "--yes");
