@@ -89,6 +89,7 @@ drop_unknown_warnings() {
 fetch_test_programs() {
   scripts/helm.sh >/dev/null
   scripts/test-tools/ansible.sh >/dev/null
+  scripts/test-tools/test-node.sh >/dev/null
   scripts/rclone.sh >/dev/null
   scripts/test-tools/sshd.sh >/dev/null
   scripts/test-tools/azurite.sh >/dev/null

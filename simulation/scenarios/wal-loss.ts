@@ -146,7 +146,8 @@ const primaryAndKeeperLost: Scenario = {
 export const standbyForgets: Scenario = {
   name: "standby-forgets-before-election",
   text: "If a standby restarts without commits that it has confirmed, the crashed primary's healthy host supplies them.",
-  knobs,
+  // Otherwise the standbys would fetch those commits before the election.
+  knobs: { ...knobs, withoutHandover: [1, 2, 3] },
   async run(script) {
     const [primary, ahead, behind] = await confirmOnOneStandby(script);
     loseWal(script, ahead, behind);

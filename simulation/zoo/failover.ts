@@ -161,7 +161,8 @@ export const failover: readonly Mutant[] = [
     "A restarted primary uses its old token again.",
     "src/control/failover/node.js",
     { "if (server.inRecovery && tokensEqual(input.promotedUnder, token))": "if (false)" },
-    { ...failovers, serverRestartMeanMs: 50, recoveryMeanMs: 5 },
+    // In quorum mode, another rule usually gives up the token too.
+    { ...failovers, quorum: false, serverRestartMeanMs: 50, recoveryMeanMs: 5 },
   ),
   bug(
     "no-pledge",

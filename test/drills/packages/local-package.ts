@@ -1,13 +1,13 @@
-// Builds the .deb from the working tree with this machine's Node.js, which is much quicker than in a container.
+// Builds the .deb from the working tree on this machine, which is much quicker than in a container.
 import { execFile } from "node:child_process";
 import { readdirSync, readFileSync, rmSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { promisify } from "node:util";
 import { major, temporaryDirectory } from "../../harness/installation.js";
 import { withCompilerCache } from "../../support/compiler-cache.js";
 import { cached, containerProblem, debian12, debian13 } from "./images.js";
 import { execute, shell } from "./machine.js";
-import { Repository } from "./repository.js";
+import { Repository, testRuntime } from "./repository.js";
 
 // A package depends on the C library and the server version of the machine that built it.
 const suite = /^VERSION_CODENAME=(.*)/m.exec(readFileSync("/etc/os-release", "utf8"))?.[1];
@@ -57,7 +57,7 @@ async function build(...options: string[]): Promise<string> {
 }
 
 async function runPackageScript(source: string, output: string, options: readonly string[]): Promise<void> {
-  const runtime = dirname(dirname(process.execPath));
+  const runtime = testRuntime();
   const release = `1.deb${localRelease?.number}`;
   const args = ["--format", "deb", "--fast", "--release", release, "--runtime", runtime, "--output", output];
   await promisify(execFile)(`${source}/scripts/package.sh`, [...args, ...options], { env: withCompilerCache });

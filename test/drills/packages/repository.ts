@@ -1,5 +1,5 @@
 // A folder of releases from scripts/release.sh, signed with a throwaway key, and a web server for it.
-import { type ChildProcess, execFile, fork } from "node:child_process";
+import { type ChildProcess, execFile, execFileSync, fork } from "node:child_process";
 import { once } from "node:events";
 import { createReadStream, mkdirSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { createServer, type Server } from "node:http";
@@ -19,8 +19,13 @@ export async function createKey(file: string, passphrase = ""): Promise<void> {
   await promisify(execFile)("bash", ["-euc", script, "bash", file, passphrase]);
 }
 
+/** conda-forge's Node.js. The machine's own may lack the licence that a package must include. */
+export function testRuntime(): string {
+  return dirname(dirname(execFileSync("scripts/test-tools/test-node.sh", { encoding: "utf8" }).trim()));
+}
+
 function buildOptions(revision: number): string[] {
-  return ["--all", "--fast", `--release=${revision}`, `--runtime=${dirname(dirname(process.execPath))}`];
+  return ["--all", "--fast", `--release=${revision}`, `--runtime=${testRuntime()}`];
 }
 
 export class Repository {
@@ -38,7 +43,7 @@ export class Repository {
     return Repository.#create((repository) => createKey(repository.key), ["--no-build", ...files]);
   }
 
-  /** Builds a complete release of the working tree, with this machine's PostgreSQL and Node.js. */
+  /** Builds a complete release of the working tree, with this machine's PostgreSQL. */
   static withBuild(): Promise<Repository> {
     return Repository.#create((repository) => createKey(repository.key), buildOptions(1));
   }
@@ -130,7 +135,7 @@ export class Repository {
     return `"$(ls -v '${this.folder}/apt/pool/${suite}/${name}'_*.deb | tail -n 1)"`;
   }
 
-  /** The packages of a test include whichever Node.js the machine has. */
+  /** The packages of a test include whichever Node.js conda-forge has. */
   async #publish(releaseArguments: readonly string[]): Promise<void> {
     const options = ["--key", this.key, "--base-url", this.url, "--output", this.folder];
     await execute(["scripts/release.sh", "--skip-node-check", ...options, ...releaseArguments]);

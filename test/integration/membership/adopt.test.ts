@@ -26,6 +26,7 @@ import { belongingsSettings, createBelongings } from "../../support/belongings.j
 import { ask, expectIdentical } from "../../support/checks.js";
 import { command } from "../../support/commands.js";
 import { plainServer } from "../../support/plain-server.js";
+import { waitUntilTrue } from "../../support/slots.js";
 import { runUnitLine } from "../../support/unit-file.js";
 import { fillUnlogged, unloggedRows } from "../../support/unlogged.js";
 
@@ -181,12 +182,12 @@ test("a running database and its standby are adopted in place, and only after co
   assert.equal((await expectIdentical(cluster, "kept")).size, 1000);
   await waitForText(() => b.logTail(1000), /following a under token/);
   assert.doesNotMatch(await b.logTail(1000), /re-cloning|rewinding/);
-  const [settings] = await ask<{ level: string; waitsFor: string }>(
-    cluster,
-    "a",
-    `SELECT current_setting('wal_level') AS level, current_setting('synchronous_standby_names') AS "waitsFor"`,
+  await waitUntilTrue(cluster, "a", "current_setting('synchronous_standby_names') = 'ANY 1 (pg_replica_2)'");
+  assert.deepEqual(
+    await ask(cluster, "a", "SHOW wal_level"),
+    [{ wal_level: "logical" }],
+    "only unsuitable settings change",
   );
-  assert.deepEqual(settings, { level: "logical", waitsFor: "ANY 1 (pg_replica_2)" }, "only unsuitable settings change");
   const streaming = await ask<{ role: string }>(cluster, "a", "SELECT usename::text AS role FROM pg_stat_replication");
   assert.deepEqual(streaming, [{ role }]);
 

@@ -168,7 +168,10 @@ test("a primary that crashed within a record of several segments follows its suc
   const client = await primary.connect();
   client.on("error", () => undefined);
   await client.query("BEGIN; SELECT txid_current()");
-  const { rows } = await client.query("SELECT pid FROM pg_stat_activity WHERE backend_type <> 'client backend'");
+  // From PostgreSQL 18 on, the session may need an I/O worker to read a catalog.
+  const { rows } = await client.query(
+    "SELECT pid FROM pg_stat_activity WHERE backend_type NOT IN ('client backend', 'io worker')",
+  );
   const children = childPids(primary.postmasterPid());
   for (const { pid } of rows) if (children.includes(pid)) signal(pid, "SIGSTOP");
   await client.query("SELECT pg_logical_emit_message(true, 'p', repeat('x', 45 << 20))");
