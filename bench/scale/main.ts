@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { prepareTable } from "../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
+import { availableBytes } from "../../src/storage/free-space.js";
 import { createCluster } from "../../test/harness/cluster.js";
 import { bindir } from "../../test/harness/installation.js";
 import { lastLogLines } from "../../test/harness/logs.js";
@@ -75,8 +76,8 @@ async function measureSize(wanted: Size, options: ScaleOptions, directory: strin
 
 function requireDisk(sizes: readonly Size[]): void {
   const gigabytes = 3 * Math.max(...sizes.map((size) => size.gigabytes)) + 4;
-  const { bavail, bsize } = statfsSync(tmpdir());
-  if (bavail * bsize < gigabytes * 2 ** 30) throw new Error(`${tmpdir()} needs ${gigabytes} GB free; set TMPDIR`);
+  if (availableBytes(statfsSync(tmpdir())) < gigabytes * 2 ** 30)
+    throw new Error(`${tmpdir()} needs ${gigabytes} GB free; set TMPDIR`);
 }
 
 async function main(): Promise<number> {

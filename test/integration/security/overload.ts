@@ -4,6 +4,7 @@
 import { connect, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type ConnectionOptions, connect as connectTls } from "node:tls";
+import { waitUntil } from "../../../src/cli/client/wait-until.js";
 import type { TlsFiles } from "../../../src/transport/credentials.js";
 import { rpcRequest } from "../../../src/transport/rpc-client.js";
 
@@ -102,5 +103,5 @@ for (const command of ["view", "check"]) {
 
 process.on("disconnect", () => process.exit(1));
 await sleep(target.durationMs);
-for (const untilMs = performance.now() + 60_000; unanswered.size > 0 && performance.now() < untilMs;) await sleep(100);
+await waitUntil(60_000, 100, async () => unanswered.size === 0);
 process.send?.([...unanswered], () => process.exit(0));

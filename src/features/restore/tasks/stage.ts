@@ -132,7 +132,7 @@ export async function requireRoomToStage(
   for (let path of [place.pgdata, ...Object.values(await volumesOf(repository, plan, place))]) {
     while (!existsSync(path)) path = dirname(path);
     const { dev } = statSync(path);
-    free.set(dev, availableBytes(statfsSync(path)) + (reused?.get(dev) ?? 0));
+    free.set(dev, freeBytesAt(path) + (reused?.get(dev) ?? 0));
   }
   const megabytes = (bytes: number) => Math.ceil(bytes / 2 ** 20);
   const [needed, available] = [
