@@ -9,7 +9,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib/messages.sh"
 case $(uname -m) in
   x86_64) architecture=x64 ;;
   aarch64) architecture=arm64 ;;
-  *) die "no Node.js build is pinned for architecture $(uname -m)" "Install Node.js 26 or later, with npm." ;;
+  *) die "no Node.js build is pinned for architecture $(uname -m)" "Install Node.js 26.1 or later, with npm." ;;
 esac
 read -r expected archive < <(grep -F -- "-linux-$architecture.tar.gz" "$(dirname "${BASH_SOURCE[0]}")/../packaging/node.sha256")
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/pg_replica
@@ -31,7 +31,7 @@ if [ "${1:-}" != --where ] && [ ! -d "$directory" ]; then
   tar -xzf "$work/archive" -C "$work/node" --strip-components=1 --no-same-owner
   "$work/node/bin/node" --version >/dev/null ||
     die "the official Node.js build does not run on this system" \
-      "It needs glibc 2.28, libstdc++ and libatomic. Install those, or your own Node.js 26 or later with npm."
+      "It needs glibc 2.28, libstdc++ and libatomic. Install those, or your own Node.js 26.1 or later with npm."
   # A concurrent run may have finished first.
   mv -T "$work/node" "$directory" || [ -d "$directory" ]
 fi

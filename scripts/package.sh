@@ -64,7 +64,7 @@ check_runtime_version() {
   local version
   version=$("$runtime/bin/node" -p process.versions.node 2>/dev/null) ||
     die "could not run \"$runtime/bin/node\"" "Give --runtime the directory that contains bin/node."
-  ((${version%%.*} >= oldest_node)) || die "Node.js $version in \"$runtime\" is too old" "Use Node.js $oldest_node or later."
+  is_supported_node "$version" || die "Node.js $version in \"$runtime\" is too old" "Use Node.js $oldest_node or later."
   if [ "$("$runtime/bin/node" -p process.release.lts)" = undefined ]; then
     echo "warning: Node.js $version is not an LTS release" >&2
   fi

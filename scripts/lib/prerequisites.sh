@@ -2,7 +2,7 @@
 # that a script can fail before it has installed anything. install_planned then carries out the plan.
 # shellcheck shell=bash
 
-oldest_node=26 oldest_postgres=13 newest_postgres=19
+oldest_node=26.1 oldest_postgres=13 newest_postgres=19
 planned_packages=()
 download_node=false
 apt_updated=false
@@ -133,11 +133,13 @@ plan_download() {
   download_node=true
 }
 
+is_supported_node() { printf '%s\n' "$oldest_node" "$1" | sort --version-sort --check=quiet; }
+
 # Uses the Node.js in PATH, else the official build. An older one is left alone, because other software may depend on it.
 plan_node() {
   local version=0 directory
-  if have node; then version=$(node --version 2>/dev/null | sed -nE 's/^v([0-9]+).*/\1/p') || true; fi
-  if ((version >= oldest_node)) && have npm; then return; fi
+  if have node; then version=$(node --version 2>/dev/null | sed -nE 's/^v([0-9.]+).*/\1/p') || true; fi
+  if is_supported_node "$version" && have npm; then return; fi
   directory=$(scripts/fetch-node.sh --where)
   [ -d "$directory" ] || plan_download
   export PATH=$directory/bin:$PATH

@@ -49,7 +49,7 @@ test("a downloaded Node.js is kept only if its checksum matches", () => {
 });
 
 test("the scripts reject bad input before they install or build anything", () => {
-  script("old/bin/node", "echo 24.22.1");
+  script("old/bin/node", "echo 26.0.9");
   const oldServer = script("old/pg_config", "echo PostgreSQL 12.9");
   const cases: ReadonlyArray<readonly [string[], RegExp, string?]> = [
     [["package.sh", "--pg", "12"], /version "12" is not supported/],
@@ -58,7 +58,7 @@ test("the scripts reject bad input before they install or build anything", () =>
     [["package.sh", "--format", "msi"], /invalid format "msi"/],
     [["package.sh", "--release", "1 2"], /invalid release/],
     [["package.sh", "--runtime", directory], /could not run ".*bin\/node"/],
-    [["package.sh", "--runtime", join(directory, "old")], /24\.22\.1 .* is too old/],
+    [["package.sh", "--runtime", join(directory, "old")], /26\.0\.9 .* is too old/],
     [["install.sh"], /version "12" is not supported/, oldServer],
     [["install.sh"], /could not run "\/missing"/, "/missing"],
     [["demo.sh", "--failvoer"], /unrecognized option/],
@@ -91,7 +91,7 @@ test("the headers of the installed server are preferred to newer ones", () => {
 });
 
 test("an older Node.js is left alone, and the official build's library is installed before the download", () => {
-  const old = dirname(script("earlier/node", "echo v24.22.1"));
+  const old = dirname(script("earlier/node", "echo v26.0.9"));
   const { stderr } = withApt(
     `export PATH='${old}':$PATH XDG_CACHE_HOME='${old}' NODEJS_ORG_MIRROR=file:///missing; need_node`,
     ["99.3-0"],
