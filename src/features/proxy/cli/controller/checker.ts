@@ -1,8 +1,9 @@
 /** The controller's part of the check "pooler": makes anew each kind of connection that the pooler needs. */
-import { rmSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../../../cli/errors.js";
 import { LoginError } from "../../../../postgres/client/login-error.js";
+import { removeFileSync } from "../../../../storage/durable-file.js";
 import { allowHint, type PrimaryAccess } from "../../state/lockouts.js";
 import {
   anySuccessor,
@@ -106,7 +107,7 @@ export class Checker {
     const file = `${poolerPaths(this.#directory).primary}.new`;
     try {
       writeFileSync(file, "\n", { mode: 0o600 });
-      rmSync(file);
+      removeFileSync(file);
       return [];
     } catch (error) {
       const problem = `cannot record a new primary: ${describeError(error)}`;

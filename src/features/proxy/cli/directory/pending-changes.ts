@@ -3,12 +3,11 @@
  * already hold the new options, so comparing options would not show it.
  */
 
-import { rmSync } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
 import { CliError } from "../../../../cli/errors.js";
 import { followSafely } from "../../../../cli/privileges/root.js";
-import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
+import { readFileIfThere, removeFileSync, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { parseJson } from "./files.js";
 import { listenAddress, listenersOf, type ProxySettings } from "./settings.js";
 
@@ -58,5 +57,5 @@ export function savePendingChanges(directory: string, changes: PendingChanges): 
 }
 
 export function clearPendingChanges(directory: string): void {
-  followSafely(directory, (name) => rmSync(pendingChangesFile(name), { force: true }));
+  followSafely(directory, (name) => removeFileSync(pendingChangesFile(name)));
 }

@@ -1,6 +1,6 @@
 /** Runs HAProxy, PgBouncer and their controller: under systemd if it is running, and otherwise as background processes. */
 
-import { existsSync, readdirSync, realpathSync, rmSync, statSync } from "node:fs";
+import { existsSync, readdirSync, realpathSync, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { lastingProgram } from "../../../../cli/run.js";
 import { unitDirectory } from "../../../../cli/setup/debian-habits.js";
@@ -8,7 +8,7 @@ import { runSystemCommand } from "../../../../cli/setup/host.js";
 import { serverUser } from "../../../../cli/setup/layout.js";
 import { hasSystemd, processRunner, type Runner, unitRunner } from "../../../../cli/setup/runner.js";
 import { type UnitSection, unitCommand, unitText } from "../../../../cli/setup/unit-text.js";
-import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
+import { readFileIfThere, removeFileSync, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { noPrimaryIni, poolerPaths, unitName } from "../directory/files.js";
 import { haproxyArguments } from "../directory/haproxy-files.js";
 import type { PendingChanges } from "../directory/pending-changes.js";
@@ -161,7 +161,7 @@ export async function removeProxyServices(directory: string, port: number): Prom
   for (const service of [haproxy, pgbouncer, controller]) await remove(service);
   if (!hasSystemd()) return;
   if (!readdirSync(unitDirectory).some((name) => /^pg_replica-haproxy-\d+\.service$/.test(name)))
-    rmSync(`${unitDirectory}/${proxyTarget}`, { force: true });
+    removeFileSync(`${unitDirectory}/${proxyTarget}`);
   runSystemCommand("systemctl", "daemon-reload");
 }
 
@@ -175,5 +175,5 @@ async function remove(service: ProxyService): Promise<void> {
   const file = `${unitDirectory}/${service.name}.service`;
   if (!existsSync(file)) return;
   runSystemCommand("systemctl", "disable", "--now", service.name);
-  rmSync(file);
+  removeFileSync(file);
 }

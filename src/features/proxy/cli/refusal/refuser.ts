@@ -3,11 +3,11 @@
  * HAProxy and PgBouncer each reach it through a Unix socket. It asks for no password, and logs nothing that a client sends.
  */
 
-import { rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import { describeError } from "../../../../cli/errors.js";
 import { protocolMessage } from "../../../../postgres/client/libpq.js";
+import { removeFileSync } from "../../../../storage/durable-file.js";
 import { iniSetting, poolerPaths, readIni } from "../directory/files.js";
 import { haproxyPaths } from "../directory/haproxy-files.js";
 import type { RefusalCertificate } from "./certificate.js";
@@ -47,7 +47,7 @@ export class Refuser {
       });
       const report = (error: unknown) => log(`could not listen on "${path}": ${describeError(error)}`);
       try {
-        rmSync(path, { force: true });
+        removeFileSync(path);
       } catch (error) {
         report(error);
       }
