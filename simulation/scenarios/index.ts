@@ -123,7 +123,6 @@ import { updates } from "./updates.js";
 import { sickVolumes } from "./volumes.js";
 import { walHandovers } from "./wal-handover.js";
 import { walLosses } from "./wal-loss.js";
-import { walTails } from "./wal-tail.js";
 
 export const scenarios: readonly Scenario[] = [
   timelineBetweenTenures,
@@ -132,7 +131,6 @@ export const scenarios: readonly Scenario[] = [
   reusedTimeline,
   exitBeforePromotion,
   ...walHandovers,
-  ...walTails,
   ...walLosses,
   ...sickNodes,
   ...addresses,

@@ -146,8 +146,7 @@ const primaryAndKeeperLost: Scenario = {
 export const standbyForgets: Scenario = {
   name: "standby-forgets-before-election",
   text: "If a standby restarts without commits that it has confirmed, the crashed primary's healthy host supplies them.",
-  // Otherwise the standbys would fetch those commits before the election.
-  knobs: { ...knobs, withoutHandover: [1, 2, 3] },
+  knobs,
   async run(script) {
     const [primary, ahead, behind] = await confirmOnOneStandby(script);
     loseWal(script, ahead, behind);
@@ -180,8 +179,7 @@ const standbyForgetsBeforeOperator: Scenario = {
 export const chosenStandbyForgets: Scenario = {
   name: "chosen-standby-loses-wal",
   text: "A standby that restarts with less WAL than it was chosen with is not promoted.",
-  // The primary's last WAL would otherwise bring the other standby level.
-  knobs: { ...knobs, withoutHandover: [1, 2, 3] },
+  knobs,
   async run(script) {
     const [primary, ahead, behind] = await confirmOnOneStandby(script);
     primary.offUntilMs = script.world.nowMs + 2 * script.leaseMs;

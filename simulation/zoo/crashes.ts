@@ -2,11 +2,9 @@
 import { lateConfirmation } from "../scenarios/leases.js";
 import { unrecordedOpeningRejects } from "../scenarios/timelines.js";
 import { preferredWins, unreadHandedWal } from "../scenarios/wal-handover.js";
-import { badTail, lateTail, shortTail, stalledTail, tailHandedOver } from "../scenarios/wal-tail.js";
 import { bug, exposedBy, leaseMs, type Mutant } from "./mutant.js";
 import { failovers, never } from "./scenarios.js";
 
-const handover = "src/control/failover/wal-handover.js";
 const crashing = { ...failovers, profile: "crashes", crashRecoveryTimeoutMs: 10 * leaseMs, shipMeanMs: leaseMs / 5 };
 
 export const crashes: readonly Mutant[] = [
@@ -84,53 +82,6 @@ export const crashes: readonly Mutant[] = [
       "The first standby that has the last commit is chosen, although the preferred one is about to be level.",
       "src/control/failover/election/wait-for-commits.js",
       { "handover !== null": "false" },
-    ),
-  ),
-  exposedBy(
-    tailHandedOver,
-    bug("tail-not-taken", "3", "A crashed primary is rewound for WAL that a standby could have fetched.", handover, {
-      "if (!tail ||": "if (true ||",
-    }),
-  ),
-  exposedBy(
-    lateTail,
-    bug(
-      "tail-after-report",
-      "3",
-      "A standby fetches the tail after its report, and passes the chosen node.",
-      handover,
-      {
-        "compareMarkers(pledge, tail.offer.token) > 0": "false",
-      },
-    ),
-  ),
-  exposedBy(
-    stalledTail,
-    bug("tail-awaited", "3", "A standby puts off its report for as long as the tail takes.", handover, {
-      "tailGraceMs = 30": "tailGraceMs = 30_000",
-    }),
-  ),
-  exposedBy(
-    badTail,
-    bug(
-      "tail-overwrites-commits",
-      "invariant quorum-keeps-commits",
-      "A standby fetches the tail from its last polled position, and a bad disk overwrites what it has confirmed since.",
-      "src/agent/failover/wal-tail.js",
-      { "await this.#findStart(endLsn)": "missingTailFrom(this.#serverMonitor.last, endLsn)" },
-    ),
-  ),
-  exposedBy(
-    shortTail,
-    bug(
-      "tail-proves-commits",
-      "invariant quorum-keeps-commits",
-      "The end of a crashed primary's tail proves that a standby has every commit.",
-      "src/control/failover/election/admit.js",
-      {
-        "const offer = walOfferOf(input);":
-          "const tail = input.gossip.get(node)?.gossip.walTail; if (tail) return { ceilings: [ceilingAt(node, { token, lsn: tail.endLsn })], walEnd: null }; const offer = walOfferOf(input);",
-      },
     ),
   ),
 ];

@@ -45,8 +45,7 @@ export class Router {
         const wasStreaming = gossipTable.gossip.get(from)?.gossip.state === "streaming";
         gossipTable.note(from, message.gossip);
         connectionHold.heard(from, message.gossip);
-        if (message.gossip.walOffer || message.gossip.walTail || message.gossip.standbyOffer)
-          this.#options.reconciler.walOffered();
+        if (message.gossip.walOffer || message.gossip.standbyOffer) this.#options.reconciler.walOffered();
         // The election may be waiting to hear where the commits of an exited primary end. A standby that has begun to
         // stream may be due for its vote, or for the synchronous set.
         if (message.gossip.endOf || (message.gossip.state === "streaming" && !wasStreaming)) leader.evaluate();

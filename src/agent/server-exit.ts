@@ -56,8 +56,6 @@ const proofPollMs = 2;
  * How long the release waits for the end of WAL to be read, so that the standbys hear the offer before the election.
  */
 const readTimeoutMs = 100;
-/** The same for the tail, which only spares this node a rewind. The wait overlaps a write to the state directory. */
-const tailTimeoutMs = 20;
 /**
  * How long to keep running after the data directory is removed. This is enough to release the lease and transfer the
  * leadership, if the other nodes answer.
@@ -144,10 +142,8 @@ async function releaseLease(options: ServerExitOptions, token: Token): Promise<v
     return;
   }
   lease.markEnded();
-  const tail = proof.shutdownLsn === null ? withTimeout(clock, tailTimeoutMs, lastCommit.offerTail(token)) : null;
   await withTimeout(clock, readTimeoutMs, lastCommit.refresh());
   await record.renounce(token);
-  await tail;
   const outcome = await submit({ type: "release", token, ...proof });
   if (!outcome.ok)
     log.warning(`could not release the lease: ${outcome.message}; the other nodes will wait for it to expire`);

@@ -92,7 +92,7 @@ const appMessage = variant("kind", [
   openObject({ kind: v.literal("renewed"), token, stampNs }),
   openObject({ kind: v.literal("renewRefused"), token, why: longText }),
   openObject({ kind: v.literal("report"), token, report: reportSchema }),
-  /** Sent only to a member that gossips an offer of WAL. */
+  /** Sent only to a member that gossips a `walOffer`. */
   openObject({ kind: v.literal("walRequest"), ...streamRequest.entries }),
   /** The answer: an encoded piece of WAL, or null if that WAL is not on offer. */
   openObject({ kind: v.literal("wal"), ...streamRequest.entries, data: v.nullable(v.string()) }),

@@ -1,7 +1,6 @@
 /**
  * The last primary's part in keeping its commits (`src/control/failover/election/wait-for-commits.ts`). Once its lease has ended, it reads where
  * its last commit ends, and offers its WAL to the standbys, so that one of them is promoted without waiting for crash recovery.
- * Under the quorum guarantee it normally offers only a tail, which spares it a rewind.
  * Enforces invariant crash-keeps-commits.
  */
 
@@ -26,10 +25,7 @@ import { usualReportMs } from "./wal-bound.js";
 export interface LastCommitOptions extends WalSenderOptions {
   readonly loop: { readonly activeMs: number };
   readonly driver: { status(): { readonly leader: NodeId } };
-  readonly postmaster: Pick<
-    Postmaster,
-    "findWalEnd" | "findReceivedWal" | "readWal" | "streamWal" | "probeWalWrite" | "unflushedToken"
-  >;
+  readonly postmaster: Pick<Postmaster, "findWalEnd" | "readWal" | "streamWal" | "probeWalWrite" | "unflushedToken">;
   readonly network: Pick<Network, "isAuthenticated" | "encodePayload">;
   readonly lease: Pick<LeaseKeeper, "abandonRenewals" | "endsByMs" | "mayHaveOpened">;
   /** The offer that this node makes as a standby. It shares the sender. */
@@ -51,7 +47,6 @@ export class LastCommit {
   readonly #problems: Problems;
   /** Valid only while the lease still ends at `leaseEndMs`, because a renewal allows more commits. */
   #found: Found | null = null;
-  #tail: WalOffer | null = null;
   #unflushedUnder: Token | null = null;
   #haveBackendsExited = false;
   /** When this agent first saw the election that is in progress, or null. */
@@ -67,7 +62,7 @@ export class LastCommit {
 
   constructor(options: LastCommitOptions) {
     this.#options = options;
-    this.sender = new WalSender(options, () => this.#offer() ?? this.#tailOffer() ?? options.standbyOffer());
+    this.sender = new WalSender(options, () => this.#offer() ?? options.standbyOffer());
     this.#problems = new Problems(options.log, options.clock.now);
     // Read this at startup, because a restarted primary can be chosen again before its WAL has been read.
     void this.#readUnflushed();
@@ -105,13 +100,12 @@ export class LastCommit {
     return this.progressAtMs > atMs ? isRecent(this.progressAtMs, replayStallMs) : this.mayBeAwaited && isRecent(atMs);
   }
 
-  gossip(): Pick<Gossip, "crashWaitMs" | "lastCommit" | "unflushedUnder" | "walOffer" | "walTail"> {
+  gossip(): Pick<Gossip, "crashWaitMs" | "lastCommit" | "unflushedUnder" | "walOffer"> {
     const found = this.#current();
     const token = this.#token();
     const isUnflushed = token !== null && tokensEqual(token, this.#unflushedUnder);
     const always = { crashWaitMs: this.waitMs, ...(isUnflushed && { unflushedUnder: token }) };
-    const walTail = this.#tailOffer();
-    if (found === null) return { ...always, ...(walTail && { walTail }) };
+    if (found === null) return always;
     const walOffer = this.#offer();
     this.#noteEntriesAhead();
     const heardOf = this.#heardOf;
@@ -142,24 +136,6 @@ export class LastCommit {
     if (this.#current() !== null) this.#read();
     else this.poll();
     await this.#reading;
-  }
-
-  /**
-   * Under the quorum guarantee, offers the WAL that the standbys have not received. Call after a crash of the primary of
-   * `token`, once no backend can run again. Never rejects.
-   */
-  async offerTail(token: Token): Promise<void> {
-    const { postmaster, state, gossip, selfId, log, sendGossip } = this.#options;
-    const isWanted = state().durability.inForce !== null && state().phase.kind === "steady";
-    const from = isWanted && !this.#mayWalChange ? unreplicatedFrom({ state: state(), gossip }, selfId, token) : null;
-    if (from === null) return;
-    try {
-      const found = await postmaster.findReceivedWal(from.timeline, from.lsn, null);
-      this.#tail = found && { token, timeline: from.timeline, endLsn: found.endLsn };
-      sendGossip();
-    } catch (error) {
-      log.debug(`could not find the end of this server's WAL: ${describeError(error)}`);
-    }
   }
 
   /** Call several times per lease, and when the server's exit has ended the lease. */
@@ -206,20 +182,9 @@ export class LastCommit {
   }
 
   #offer(): WalOffer | null {
-    return this.#ifAllowed(this.#current()?.offer);
-  }
-
-  /** The tail is withdrawn once a node has been chosen, because a standby that took it then could pass that node. */
-  #tailOffer(): WalOffer | null {
-    if (this.#tail === null || this.#mayWalChange) return null;
-    const { phase, lastGranted } = this.#options.state();
-    const isOpen = phase.kind !== "promoted" && tokensEqual(this.#tail.token, lastGranted?.token ?? null);
-    return isOpen ? this.#ifAllowed(this.#tail) : null;
-  }
-
-  #ifAllowed(offer: WalOffer | undefined): WalOffer | null {
     const { network, record } = this.#options;
     const { pointedAt } = record;
+    const offer = this.#current()?.offer;
     if (offer === undefined || !network.isAuthenticated()) return null;
     // Offer nothing after following a later primary. The local Raft log may be outdated, and the files may now belong
     // to another history.

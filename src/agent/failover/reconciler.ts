@@ -153,8 +153,7 @@ export class Reconciler {
 
   /** Called when an offer of WAL is heard. */
   walOffered(): void {
-    if (this.walTaker.offered === null && this.walTaker.tail.offered === null) return;
-    if (["takeWal", "takeTail"].includes(this.#decide().type)) this.kick();
+    if (this.walTaker.offered !== null && this.#decide().type === "takeWal") this.kick();
   }
 
   /** Starts a pass. If one is running, another follows it. */
@@ -227,9 +226,6 @@ export class Reconciler {
       // 2. Each standby fetches a crashed primary's last WAL, pledges and reports its position.
       case "takeWal":
         if (await this.walTaker.take(action)) this.pledger.positionChanged();
-        return this.kick();
-      case "takeTail":
-        await this.walTaker.tail.take(action);
         return this.kick();
       case "pledge":
         await this.pledger.answer(action);
@@ -359,7 +355,6 @@ export class Reconciler {
       sync: this.#syncList.known(state, seen),
       mayPrimaryCommit: holder !== undefined && now - holder.receivedAtMs < (holder.gossip.lease?.remainingMs ?? 0),
       offered: this.walTaker.offered,
-      tail: this.walTaker.tail.offered,
       pledgedFor: this.pledger.pledgedFor,
       pledgeAtStart: this.pledger.pledgeAtStart,
     };

@@ -19,7 +19,6 @@ import type { Cancellation } from "../runtime/cancellation.js";
 import { sleep } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 import type { ServerMonitor } from "../server/monitor.js";
-import { TailTaker } from "./wal-tail.js";
 
 export interface WalTakerOptions extends WalFetcherOptions {
   readonly server: Pick<LocalServer, "handedWal">;
@@ -44,7 +43,6 @@ const maxPollsWithoutProgress = 8;
 
 export class WalTaker {
   readonly fetcher: WalFetcher;
-  readonly tail: TailTaker;
   readonly #options: WalTakerOptions;
   readonly #serverMonitor: ServerMonitor;
   readonly #cancellation: Cancellation;
@@ -57,7 +55,6 @@ export class WalTaker {
   constructor(options: WalTakerOptions, serverMonitor: ServerMonitor, cancellation: Cancellation) {
     this.#options = options;
     this.fetcher = new WalFetcher(options);
-    this.tail = new TailTaker(options, this.fetcher, serverMonitor, cancellation);
     this.#serverMonitor = serverMonitor;
     this.#cancellation = cancellation;
     this.#problems = new Problems(options.log, options.clock.now);

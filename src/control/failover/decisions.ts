@@ -171,8 +171,6 @@ export interface NodeInput {
     /** True if fetching has failed or takes long, so that the election must not wait for it. */
     readonly isSlow: boolean;
   } | null;
-  /** The tail that the last primary offers (`Gossip.walTail`), until this standby has tried to fetch it. */
-  readonly tail?: { readonly source: NodeId; readonly offer: WalOffer } | null;
   /** The token for which this agent process has stored and proven a pledge, and made its report. */
   readonly pledgedFor: Token | null;
   /** `pledge` when this agent started. An earlier agent may have reported a position for that token. */
@@ -188,8 +186,6 @@ export type NodeAction =
       readonly fromLsn: Lsn;
       readonly text: string;
     }
-  /** Fetch what this standby lacks of the offered WAL and write it to pg_wal, if that is quick. */
-  | { readonly type: "takeTail"; readonly source: NodeId; readonly offer: WalOffer; readonly text: string }
   /**
    * Store the pledge, stop the WAL receiver and report the position. With `keepsDelay`, nothing
    * depends on this node, so its recovery_min_apply_delay stays in effect.

@@ -47,7 +47,7 @@ import {
 import { claimLoss } from "./lineage/loss.js";
 import { quorumPolicy } from "./quorum/sync-set.js";
 import { judgeStandby, stuckMs } from "./repair.js";
-import { takingTail, takingWal } from "./wal-handover.js";
+import { takingWal } from "./wal-handover.js";
 
 export function decideNode(input: NodeInput): NodeAction {
   const { state } = input;
@@ -74,7 +74,7 @@ export function decideNode(input: NodeInput): NodeAction {
     case "granted":
     case "steady":
       if (currentHolder(state) === input.selfId) return asHolder(input, state.current);
-      return takingWal(input) ?? takingTail(input) ?? asStandby(input, state.current);
+      return takingWal(input) ?? asStandby(input, state.current);
   }
 }
 
@@ -98,7 +98,7 @@ function whileRecruiting(input: NodeInput, token: Token): NodeAction {
   // A standby normally fetches a crashed primary's last WAL before it reports. If fetching is slow, report first: the
   // election may need this report to have enough of them, and can then choose another node.
   if (reporting.type !== "none" && input.offered?.isSlow === true) return reporting;
-  return takingWal(input) ?? takingTail(input) ?? reporting;
+  return takingWal(input) ?? reporting;
 }
 
 /**
@@ -534,7 +534,7 @@ function tracking(input: NodeInput, token: Token, source: Member | null): NodeAc
 export function isUrgent({ type }: NodeAction, before: NodeAction["type"], { phase }: ControlState): boolean {
   const isRecruited = type === "pledge" && phase.kind === "recruit";
   const isProven = type === "open" && before === "proveSyncList";
-  return isRecruited || isProven || type === "takeTail" || type === "promote";
+  return isRecruited || isProven || type === "promote";
 }
 
 // Shared by the sections above.

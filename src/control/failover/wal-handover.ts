@@ -6,8 +6,8 @@ import type { Millis, NodeId } from "../../raft/types.js";
 import type { WalOffer } from "../peers/gossip.js";
 import type { Position } from "../state/promotion.js";
 import { isElectable, memberById, nodeName, promotionOf } from "../state/queries.js";
-import { compareLsn, type Lsn, laterLsn, lsnDifference } from "../values/lsn.js";
-import { compareMarkers, type Token, tokensEqual } from "../values/token.js";
+import { compareLsn, type Lsn } from "../values/lsn.js";
+import { type Token, tokensEqual } from "../values/token.js";
 import type { LeaderInput, NodeAction, NodeInput } from "./decisions.js";
 import { heardWithin } from "./presence.js";
 
@@ -40,67 +40,27 @@ export function offersTo(input: Pick<LeaderInput, "state" | "gossip" | "now">, t
 }
 
 /** Returns the action of a standby that lacks offered WAL and may take it now, or null. */
-export function takingWal(input: NodeInput): NodeAction | null {
-  const { state, server, offered } = input;
-  if (!offered || !mayWrite(input, offered.offer)) return null;
+export function takingWal({ state, selfId, server, pointedAt, offered }: NodeInput): NodeAction | null {
+  const self = memberById(state, selfId);
+  if (!offered || state.lastGranted?.holder === selfId || !isElectable(self)) return null;
   const { source, offer, hasExited, receivedLsn } = offered;
   // Take WAL only during an election, or just before it if the primary's server has exited. Once a node is chosen, more
   // WAL could only put this one past the switch point.
   if (state.phase.kind !== "recruit" && !(state.phase.kind === "steady" && hasExited)) return null;
-  if (server.replayLsn === null) return null;
+  // Require the offer's marker as well as its timeline. Two promotions can have the same timeline number, and replay
+  // cannot tell their WAL apart.
+  const isOnItsHistory = tokensEqual(server.markerToken, offer.token) && server.timeline === offer.timeline;
+  if (!server.reachable || server.inRecovery !== true || server.rejoining === true || !isOnItsHistory) return null;
+  // A standby that streams from another standby stays connected after the crash, and could learn of the next timeline
+  // while we write WAL of the old one. It must disconnect first.
+  const isDetached = server.followingToken === null && server.followsUnknown !== true && !server.streaming;
+  const isDirect = tokensEqual(pointedAt, offer.token) && self?.tags.replicatefrom === undefined;
+  if (server.replayLsn === null || !(isDetached || isDirect)) return null;
   const fromLsn =
     receivedLsn !== null && compareLsn(receivedLsn, server.replayLsn) > 0 ? receivedLsn : server.replayLsn;
   if (compareLsn(fromLsn, offer.endLsn) >= 0) return null;
   const text = `fetching the last WAL of ${nodeName(state, source)}, up to ${offer.endLsn}, from its agent`;
   return { type: "takeWal", source, offer, fromLsn, text };
-}
-
-/**
- * Under the quorum guarantee, the standbys have every commit, but a crashed primary has usually written a little more.
- * A standby that fetches this *tail* spares the old primary a rewind. Returns that action, or null.
- */
-export function takingTail(input: NodeInput): NodeAction | null {
-  const { state, selfId, pledge, tail } = input;
-  if (!tail || !tokensEqual(tail.offer.token, state.lastGranted?.token ?? null)) return null;
-  // Take the tail only before the pledge. A standby that took it after its report could pass the chosen node. It would
-  // have to be rewound, and the new primary may need it to open.
-  if (compareMarkers(pledge, tail.offer.token) > 0) return null;
-  const mayBeChosen = ["steady", "recruit"].includes(state.phase.kind) && state.durability.members.includes(selfId);
-  return mayBeChosen && mayWrite(input, tail.offer) ? { type: "takeTail", ...tail, text: "" } : null;
-}
-
-/** How long a standby that is fetching the tail may put off its pledge. */
-export const tailGraceMs: Millis = 30;
-/** A longer tail is left to a rewind, because the election would have to wait for its replay. */
-const longestTailBytes = 1024 * 1024;
-
-/**
- * Where a standby's copy of the tail begins, or null if it should fetch none. The positions must be from after its receiver's
- * exit. Otherwise an old primary with a bad disk could overwrite the only good copies of a commit. A server that has
- * not streamed since its start has no receive position, and may have confirmed any amount of WAL that it has yet to replay.
- */
-export function missingTailFrom(
-  { receiveLsn, replayLsn }: { readonly receiveLsn: Lsn | null; readonly replayLsn: Lsn | null },
-  endLsn: Lsn,
-): Lsn | null {
-  if (receiveLsn === null || replayLsn === null) return null;
-  const fromLsn = laterLsn(receiveLsn, replayLsn);
-  return lsnDifference(endLsn, fromLsn) > longestTailBytes ? null : fromLsn;
-}
-
-/** Whether this node is a candidate whose WAL the offer continues. */
-function mayWrite({ state, selfId, server, pointedAt }: NodeInput, offer: WalOffer): boolean {
-  const self = memberById(state, selfId);
-  if (state.lastGranted?.holder === selfId || !isElectable(self)) return false;
-  // Require the offer's marker as well as its timeline. Two promotions can have the same timeline number, and replay
-  // cannot tell their WAL apart.
-  const isOnItsHistory = tokensEqual(server.markerToken, offer.token) && server.timeline === offer.timeline;
-  if (!server.reachable || server.inRecovery !== true || server.rejoining === true || !isOnItsHistory) return false;
-  // A standby that streams from another standby stays connected after the crash, and could learn of the next timeline
-  // while we write WAL of the old one. It must disconnect first.
-  const isDetached = server.followingToken === null && server.followsUnknown !== true && !server.streaming;
-  const isDirect = tokensEqual(pointedAt, offer.token) && self?.tags.replicatefrom === undefined;
-  return isDetached || isDirect;
 }
 
 /** How long a standby fetches before it reports its position, and an election waits for WAL that holds no commit. */

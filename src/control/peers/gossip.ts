@@ -219,8 +219,6 @@ export const coreGossipSchema = s.openObject({
   standbyOffer: s.optional(s.openObject({ election: s.token, offer: walOfferSchema })),
   /** Sent with `lastCommit` if the peers are authenticated. */
   walOffer: s.optional(walOfferSchema),
-  /** From a crashed primary under the quorum guarantee. Only standbys read it, never an election. Absent before 0.10.0. */
-  walTail: s.optional(walOfferSchema),
   /** From a standby: how far it has written the offered WAL. */
   handedLsn: s.optional(s.lsn),
   /** From the last primary: the standbys that alone may have a change that it has streamed. Absent if unknown. */

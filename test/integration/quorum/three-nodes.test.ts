@@ -12,7 +12,6 @@ import { waitFor } from "../../harness/wait.js";
 import { knowsOf, writtenBy } from "../../support/behind.js";
 import { ask, expectOnePromotion, expectSameAnswer, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
-import { nextPrimary, stopStreaming } from "../../support/crash.js";
 import { freezeReceivers } from "../../support/freeze.js";
 import { waitForQuorumSet } from "../../support/quorum.js";
 import { configure, tag } from "../../support/settings.js";
@@ -35,29 +34,6 @@ underLoad("the loss of the primary's host loses no acknowledged row", async (clu
   await settle(load, "none");
   assert.doesNotMatch(await log(), /re-cloning|rebuilt from/, "a former primary with a sound disk keeps its data");
   await waitForQuorumSet(cluster, 1, 2);
-});
-
-scenario("a crashed primary hands over the WAL that no standby has, and follows without a rewind", async (cluster) => {
-  const isRewoundAfterCrash = async () => {
-    await waitForQuorumSet(cluster, 1, 2);
-    const { before, old, standbys, table } = await stopStreaming(cluster);
-    const log = await watchLog(cluster, old.name);
-    const unconfirmed = ask(cluster, old.name, `INSERT INTO ${table} VALUES (1)`).catch((error: Error) => error);
-    const waiting = "SELECT FROM pg_stat_activity WHERE query LIKE 'INSERT%' AND backend_xid IS NOT NULL";
-    const isUnsent = "EXISTS (SELECT FROM pg_stat_replication WHERE sent_lsn < pg_current_wal_flush_lsn())";
-    await waitFor(
-      "the commit to wait",
-      async () => (await ask(cluster, old.name, `${waiting} AND ${isUnsent}`)).length > 0,
-    );
-    old.killPostmaster();
-    assert.match(String(await unconfirmed), /terminat|ECONNRESET/);
-    await nextPrimary(cluster, before, [...standbys]);
-    await cluster.waitForHealthy(deadlineMs);
-    await expectSameAnswer(cluster, `TABLE ${table}`);
-    return /rewound from|rebuilt from/.test(await log());
-  };
-  // The election does not wait for this WAL, so a busy machine can be too slow for it.
-  for (let crashes = 1; await isRewoundAfterCrash(); crashes++) assert(crashes < 5, "every crash ended in a rewind");
 });
 
 onOneVersion(underLoad)("the loss of a standby's host causes no failed write", async (cluster, load) => {

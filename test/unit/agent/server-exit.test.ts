@@ -111,7 +111,6 @@ class ExitedNode extends ScriptedNode {
         progressAtMs: 0,
         mayBeAwaited: facts.mayBeAwaited,
         refresh: async () => step("last commit")(),
-        offerTail: async () => undefined,
       },
       isMissed: () => facts.isMissed,
     } as unknown as ServerExitOptions;

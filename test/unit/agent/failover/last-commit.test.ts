@@ -52,7 +52,6 @@ class Primary extends ScriptedNode {
       },
       outbox: { send: (to, { data }) => void this.sent.push([to, data]) },
       postmaster: {
-        findReceivedWal: async () => ({ endLsn: "0/500", damagedUpTo: null }),
         readWal: () => this.step("read WAL").then(() => new Uint8Array(16)),
         streamWal: () => this.pieces(),
         probeWalWrite: () => this.step("probe"),

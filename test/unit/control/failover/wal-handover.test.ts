@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeInput } from "../../../../src/control/failover/decisions.js";
 import { decideNode } from "../../../../src/control/failover/node.js";
-import { missingTailFrom } from "../../../../src/control/failover/wal-handover.js";
 import { nodeInput, position, steadyCluster } from "../fixtures.js";
 import { elect, heard, promotion, retag } from "../leader-fixtures.js";
 
@@ -113,14 +112,6 @@ function choose(cluster: Steady, b: string, c: string, waitedMs = 0): string {
     outageSinceMs: 99_000,
   });
 }
-
-test("a tail is fetched from the end of what the standby has, unless that is unknown or over 1 MB back", () => {
-  const from = (receiveLsn: string | null, replayLsn: string | null, endLsn = "0/400") =>
-    missingTailFrom({ receiveLsn, replayLsn }, endLsn);
-  assert.deepEqual([from("0/300", "0/200"), from("0/100", "0/200")], ["0/300", "0/200"]);
-  assert.deepEqual([from(null, "0/200"), from("0/300", null)], [null, null]);
-  assert.deepEqual([from("0/300", "0/200", "0/100300"), from("0/300", "0/200", "0/100308")], ["0/300", null]);
-});
 
 test("the election waits briefly for the end of the offered WAL, and longer for the last commit", () => {
   assert.equal(choose(recruiting(), "0/200", "0/400"), "promote 3");
