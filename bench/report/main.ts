@@ -13,7 +13,7 @@ const usage = `report.sh [--measure [${names.join(",")}]] [--resume]
 /** What stands behind each figure of the page. */
 const commands: Readonly<Record<keyof Results, string>> = {
   overhead: "bench/overhead.sh --json",
-  quorum: "bench/quorum.sh --json",
+  quorum: "bench/quorum.sh --pairs 6 --seconds 5 --json",
   modes: "bench/modes.sh --json",
   footprint: "bench/footprint.sh --json",
   routes: "bench/routes.sh --json",
@@ -22,7 +22,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   busy: "bench/failover.sh --busy --rounds 5,wal=0,bare=0,bare:crash=5 --json",
   sick: "bench/failover.sh --sick --json",
   scale: "bench/scale.sh --json",
-  upgrades: "bench/lifecycle.sh --only upgrades --sizes 1000 --json",
+  upgrades: "bench/lifecycle.sh --only upgrades --sizes 1000 --pairs 15:18 --json",
   restores: "bench/lifecycle.sh --only restores --sizes 1000 --json",
 };
 const resumable: ReadonlySet<string> = new Set(["busy", "sick", "scale"]);
