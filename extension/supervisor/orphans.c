@@ -25,9 +25,12 @@
 #define HALT_SIGNAL SIGVTALRM
 /* How long to wait for backends to halt before killing them. One that takes longer is probably waiting for a disk. */
 #define STOP_WAIT_MS 250
-/* The kill is delayed by the time that the exits will take, per backend, but not beyond a service manager's restart. */
-#define EXIT_COST_MS 3
-#define LONGEST_DELAY_MS 500
+/*
+ * The kill is delayed for each backend, because exits that take longer would hold up more of the failover. With hundreds, the
+ * delay outlasts a usual failover, and ends about when the next `prepare` has started and waits for them.
+ */
+#define DELAY_PER_BACKEND_MS 5
+#define LONGEST_DELAY_MS 800
 #define EXIT_WAIT_MS 400
 
 /* States in /proc/PID/stat. */
@@ -193,7 +196,7 @@ orphans_remove(int halted)
 	Orphans		backends;
 	Orphans		others;
 
-	pg_usleep(Min(halted * EXIT_COST_MS, LONGEST_DELAY_MS) * 1000L);
+	pg_usleep(Min(halted * DELAY_PER_BACKEND_MS, LONGEST_DELAY_MS) * 1000L);
 	backends = signal_backends(SIGKILL, &others);
 	deadline_ns = deadline_in(EXIT_WAIT_MS);
 	(void) reach_state_by(&backends, ENDED, deadline_ns);
