@@ -143,6 +143,19 @@ test("the pass that names a new primary also ends the sessions on the former one
   await waitFor("the session on the former primary to end", () => socket.destroyed);
 });
 
+test("a change of the read address sends HAProxy nothing about the primary address", async (context) => {
+  const { haproxy, goal, primaryPort, readPort } = await startProxy(context);
+  const { routing, ...rest } = goal("a", "b", "c");
+  await haproxy.converge({ ...rest, routing });
+  const { mock } = context.mock.method(HaproxyConsole.prototype, "setTargets");
+  await haproxy.converge({ ...rest, routing: { ...routing, targets: { primary: ["a"], read: ["c"] } } });
+  assert.deepEqual(
+    mock.calls.map((call) => call.arguments[0]),
+    ["read", "read-cancel"],
+  );
+  assert.deepEqual([await (await open(primaryPort)).server, await (await open(readPort)).server], ["a", "c"]);
+});
+
 test("clients that are still connecting to the former primary reach the new one", async (context) => {
   const { haproxy, goal, primaryPort, listening, convergeUntil } = await startProxy(context);
   await haproxy.converge(goal("a", "c"));

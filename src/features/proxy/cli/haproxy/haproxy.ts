@@ -43,8 +43,8 @@ export class Haproxy {
   readonly #log: (text: string) => void;
   /** The worker and the goal of the last complete pass. */
   #applied = { pid: 0, goal: "", atMs: 0 };
-  /** Those that this worker has, as JSON. Sending them again would delay a switchover. */
-  #verdicts: Partial<Record<Listener, string>> = {};
+  /** What this worker has been sent on each subject, as JSON. */
+  readonly #sent = new Map<string, string>();
   #lastPass = Promise.resolve();
   #targets = "";
   /** When each listener's obsolete sessions end. Only a further change of its own targets postpones that. */
@@ -99,26 +99,29 @@ export class Haproxy {
   }
 
   async #apply({ held, routing, refuses }: RoutedGoal, pid: number): Promise<void> {
-    if (pid !== this.#applied.pid) this.#verdicts = {};
+    if (pid !== this.#applied.pid) this.#sent.clear();
     // After a failure halfway, the former goal is no longer in force either.
     this.#applied = { pid: 0, goal: "", atMs: 0 };
+    const setTargets = (backend: string, targets: readonly string[]) =>
+      this.#sendIfNew(backend, [routing.servers, targets], () =>
+        this.#console.setTargets(backend, routing.servers, targets),
+      );
     for (const listener of listeners) {
       const verdicts = routing.verdicts[listener];
-      const text = JSON.stringify(verdicts);
-      if (verdicts !== null && text !== this.#verdicts[listener]) await this.#console.setVerdicts(listener, verdicts);
-      this.#verdicts[listener] = text;
+      if (verdicts !== null)
+        await this.#sendIfNew(`${listener} verdicts`, verdicts, () => this.#console.setVerdicts(listener, verdicts));
       // Sessions that began to wait before the rules arrived have not passed them.
       const admitsAny = verdicts?.some(({ kind }) => kind === "admitted") ?? !awaitsRules(this.#directory, listener);
       const targets = held.includes(listener) || !admitsAny ? [] : routing.targets[listener];
-      await this.#console.setTargets(listener, routing.servers, targets);
+      await setTargets(listener, targets);
       if (listener === "primary" && targets.length > 0) await this.#wakeWaitingSessions();
       if (this.#closing.get(listener)?.targets !== targets.join())
         this.#closing.set(listener, { targets: targets.join(), atMs: performance.now() + closeDelayMs });
     }
     // No client waits for these.
     for (const listener of listeners) {
-      await this.#console.setTargets(cancelBackend(listener), routing.servers, routing.targets[listener]);
-      await this.#console.setRefusing(listener, refuses);
+      await setTargets(cancelBackend(listener), routing.targets[listener]);
+      await this.#sendIfNew(`${listener} refusal`, refuses, () => this.#console.setRefusing(listener, refuses));
     }
     const describe = (one: Listener) =>
       held.includes(one)
@@ -127,6 +130,14 @@ export class Haproxy {
     const targets = listeners.map((one) => `${one} address: ${describe(one)}`).join("; ");
     if (targets !== this.#targets) this.#log(targets);
     this.#targets = targets;
+  }
+
+  /** Each command takes a connection to the console, and the pass that names a new primary may be next in line. */
+  async #sendIfNew(subject: string, value: unknown, send: () => Promise<void>): Promise<void> {
+    const text = JSON.stringify(value);
+    if (this.#sent.get(subject) === text) return;
+    await send();
+    this.#sent.set(subject, text);
   }
 
   async #wakeWaitingSessions(): Promise<void> {
