@@ -3,7 +3,7 @@
  *
  * It runs prepare before each start, and restarts the server whenever it exits.  SIGTERM and SIGINT request a fast
  * shutdown, whose time limits the agent enforces; SIGQUIT requests an immediate one.  SIGHUP is passed on.
- * The agent sends SIGUSR1 before it stops the server for a restart, which then follows without the restart delay.
+ * The agent sends SIGUSR1 before it stops the server for a restart or a rejoin, which then follows without the restart delay.
  *
  * Options are parsed only by the pg_replica command, which turns them into a plan (src/cli/service/supervise.ts):
  *

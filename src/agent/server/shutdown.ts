@@ -165,6 +165,7 @@ export class Shutdown {
     await store.writeFile("rejoin.json", `${JSON.stringify(intent, null, 2)}\n`);
     this.#status.leaving = true;
     this.#status.rejoining = true;
+    this.#options.postmaster.skipRestartDelay?.();
     this.#begin("roleChange", "fast");
     if (terms.isRequested) this.#announce("reinit");
   }

@@ -48,6 +48,7 @@ function replacedPrimary(site = "east") {
   const primary = cluster.state.members.find(({ name }) => name === "c") as Member;
   const action = { type: "rejoin", token, primary, method: "rewind", timeline: 3, text: "diverged" } as const;
   let written = "";
+  const signals: string[] = [];
   const shutdown = new Shutdown({
     ...nodeContext,
     serverStatus: { leaving: false, rejoining: false },
@@ -60,14 +61,26 @@ function replacedPrimary(site = "east") {
         written = String(text);
       },
     },
-    postmaster: { stop: () => {}, waitForShutdownCheckpoint: async () => "0/300", endBackends: () => 0 },
+    postmaster: {
+      stop: (mode) => signals.push(mode),
+      skipRestartDelay: () => signals.push("no delay"),
+      waitForShutdownCheckpoint: async () => "0/300",
+      endBackends: () => 0,
+    },
   });
   const rejoin = async (change: Partial<Parameters<Shutdown["rejoin"]>[0]> = {}, cloneSource?: string) => {
     await shutdown.rejoin({ ...action, ...change }, null, cloneSource === undefined ? {} : { cloneSource });
     return JSON.parse(written) as RejoinIntent;
   };
-  return { shutdown, rejoin, token };
+  return { shutdown, rejoin, token, signals };
 }
+
+test("a rejoin begins without the restart delay, which a switchover keeps", async () => {
+  const [rejoining, switching] = [replacedPrimary(), replacedPrimary()];
+  await rejoining.rejoin();
+  await switching.shutdown.stopForSwitchover([]);
+  assert.deepEqual([rejoining.signals, switching.signals], [["no delay", "fast"], ["fast"]]);
+});
 
 test("a rejoin names the primary as its source and the other data nodes as alternatives", async () => {
   const { rejoin, token } = replacedPrimary();
