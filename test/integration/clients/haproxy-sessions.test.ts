@@ -335,9 +335,11 @@ test("HAProxy is not reloaded for new listeners while proxy setup is about to re
 });
 
 test("a client that gives up while it waits is not logged as admitted", async (context) => {
-  const { haproxy, goal, primaryPort, waitForLog } = await startProxy(context);
+  const { haproxy, goal, directory, primaryPort, waitForLog } = await startProxy(context);
   await haproxy.converge({ ...goal("a", "c"), held: ["primary"] });
-  (await open(primaryPort)).socket.end();
+  const { socket } = await open(primaryPort);
+  await waitFor("the client to wait", () => new HaproxyConsole(directory).hasWaitingSessions());
+  socket.end();
   await waitForLog(/on the primary address .* was dropped (while it waited for a primary|before a node accepted it)/);
 });
 
