@@ -87,7 +87,6 @@ async function main(): Promise<number> {
     route,
     leaseMs,
     patroni,
-    isSynchronous: true,
     rounds,
     machine: machine(bindir),
     loadBefore,

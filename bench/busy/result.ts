@@ -47,8 +47,6 @@ export interface BusyResult extends Measured {
   readonly clients: number;
   readonly route: Route;
   readonly patroni: string | null;
-  /** The mode of both managers. Absent in results from before 0.10.0. */
-  readonly isSynchronous?: true;
   readonly machine: Machine;
   readonly loadBefore: readonly number[];
 }

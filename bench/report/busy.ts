@@ -23,7 +23,7 @@ const plotted: readonly Row[] = ["crash", "switchover", "host"];
 
 export function busySection(kept: Kept<BusyResult>, plots: Map<string, string>): string {
   const { result } = kept;
-  const { scale, clients, route, leaseMs, patroni, isSynchronous } = result;
+  const { scale, clients, route, leaseMs, patroni } = result;
   const title = "Median write outage under load, s";
   const bars = plotted.flatMap((row) =>
     systems.flatMap((system) => {
@@ -39,7 +39,7 @@ export function busySection(kept: Kept<BusyResult>, plots: Map<string, string>):
 
 The write outage of three nodes under ${clients} pgbench clients at scale ${scale}, with \`fsync\` on. pg_replica has its default
 settings, including the lease of ${leaseMs / 1000} s, and its client goes through ${routeNames[route]}.
-"Bare" is an asynchronous standby, promoted at the moment of the fault.${patroni === null ? "" : ` Patroni ${patroni.replace(/^patroni /, "")} is ${isSynchronous ? "in synchronous mode" : "asynchronous"}, and has its shortest timeouts (\`ttl\` 20).`}
+"Bare" is an asynchronous standby, promoted at the moment of the fault.${patroni === null ? "" : ` Patroni ${patroni.replace(/^patroni /, "")} is in synchronous mode, and has its shortest timeouts (\`ttl\` 20).`}
 The clients of the baselines need no proxy, because they are told of the fault. No system uses TLS.
 
 ![${title}](../images/failover-busy.svg)

@@ -28,11 +28,7 @@ ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}. A ratio
 
 ${throughputTable(measured(result, kinds, kindNames))}
 
-${describeRun(kept)}
-
-The checks that keep [reads from being stale](../concepts/guarantees.md#reads-in-quorum-mode) add 0.38% to the instructions that a
-backend executes for a transaction of \`pgbench -S\`, and 1.17% with \`-M prepared\`. Cachegrind counted those instructions
-for release 0.9.0, in user space only.`;
+${describeRun(kept)}`;
 }
 
 export function quorumSection(kept: Kept<QuorumResult>, plots: Map<string, string>): string {
