@@ -143,7 +143,7 @@ test("the pass that names a new primary also ends the sessions on the former one
   await waitFor("the session on the former primary to end", () => socket.destroyed);
 });
 
-test("a change of the read address sends HAProxy nothing about the primary address", async (context) => {
+test("a change of the read address does not set the targets of the primary address again", async (context) => {
   const { haproxy, goal, primaryPort, readPort } = await startProxy(context);
   const { routing, ...rest } = goal("a", "b", "c");
   await haproxy.converge({ ...rest, routing });
@@ -154,6 +154,15 @@ test("a change of the read address sends HAProxy nothing about the primary addre
     ["read", "read-cancel"],
   );
   assert.deepEqual([await (await open(primaryPort)).server, await (await open(readPort)).server], ["a", "c"]);
+});
+
+test("the primary address gets its target back after a pass without routing has failed halfway", async (context) => {
+  const { haproxy, goal, primaryPort } = await startProxy(context);
+  await haproxy.converge(goal("a", "c"));
+  context.mock.method(HaproxyConsole.prototype, "setRefusing", () => Promise.reject(new Error("late")), { times: 1 });
+  await assert.rejects(haproxy.converge({ held: ["primary"], routing: null, refuses: false }), /late/);
+  await haproxy.converge(goal("a", "c"));
+  assert.equal(await (await open(primaryPort)).server, "a");
 });
 
 test("clients that are still connecting to the former primary reach the new one", async (context) => {

@@ -71,6 +71,8 @@ export class Haproxy {
   }
 
   async #passWithoutRouting({ held, refuses }: HaproxyGoal, wanted: string): Promise<void> {
+    // Even if this fails halfway, the next pass with routing must send everything.
+    this.#applied = { pid: 0, goal: "", atMs: 0 };
     // The target that an earlier controller has left may return as a standby. That does not matter to the read address.
     if (held.includes("primary")) await this.#console.setTargets("primary", [], []);
     for (const listener of listeners) await this.#console.setRefusing(listener, refuses);
