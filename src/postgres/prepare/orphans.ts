@@ -22,8 +22,9 @@ export async function endOrphans(pgdata: string, log: (text: string) => void): P
   const startedMs = performance.now();
   const waitedMs = () => performance.now() - startedMs;
   let isTold = false;
-  for (let left = orphansIn(pgdata); left.length > 0 && waitedMs() < timeoutMs; left = orphansIn(pgdata)) {
+  while (!orphansIn(pgdata).next().done && waitedMs() < timeoutMs) {
     if (waitedMs() >= graceMs) {
+      const left = orphansIn(pgdata).toArray();
       if (!isTold) log(`terminating processes left behind by a crashed server in ${pgdata} (pid ${left.join(", ")})`);
       isTold = true;
       for (const pid of left) endWithChildren(pid);
@@ -32,11 +33,12 @@ export async function endOrphans(pgdata: string, log: (text: string) => void): P
   }
 }
 
-function orphansIn(pgdata: string): number[] {
+/** Is lazy, because reading the maps of hundreds of processes would compete with the failover. */
+function* orphansIn(pgdata: string): Generator<number> {
   const { postmaster, memory } = readPidFile(pgdata);
-  if (memory === undefined) return [];
+  if (memory === undefined) return;
   const found = serversIn(pgdata);
-  return found.includes(postmaster) ? [] : found.filter((pid) => isAttached(pid, memory) || isArchiver(pid));
+  if (!found.includes(postmaster)) yield* found.values().filter((pid) => isAttached(pid, memory) || isArchiver(pid));
 }
 
 /** It outlives a postmaster that was killed: its first line is the process, the seventh the shared memory. */
