@@ -445,7 +445,7 @@ log_agent_end(const Supervisor *supervisor, int status, int delay_ms)
 						WEXITSTATUS(status), delay_ms),
 		/* If the agent never started, the log has only Node.js errors about syntax, options or modules. */
 				 supervisor->agent_spoke || WEXITSTATUS(status) == 0 ? 0 :
-				 errhint("The agent reported no cause. Check that \"%s\" (pg_replica.node_path) is Node.js 26 or newer and "
+				 errhint("The agent reported no cause. Check that \"%s\" (pg_replica.node_path) is Node.js 26.1 or newer and "
 						 "that pg_replica is installed completely.", supervisor->node_path)));
 }
 

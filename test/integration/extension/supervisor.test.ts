@@ -387,7 +387,7 @@ describe("supervisor: process exits", () => {
       const delays = [...server.log().matchAll(/starting it again in (\d+) ms/g)].map((match) => Number(match[1]));
       assert.deepEqual(delays.slice(0, 4), [100, 200, 400, 800]);
       // Another program, or half of one, says nothing that names its cause.
-      await server.waitForLog(/HINT: .*"\/bin\/false" \(pg_replica\.node_path\) is Node\.js 26 or newer/);
+      await server.waitForLog(/HINT: .*"\/bin\/false" \(pg_replica\.node_path\) is Node\.js 26\.1 or newer/);
     } finally {
       await server.destroy();
     }

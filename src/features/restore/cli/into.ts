@@ -1,6 +1,15 @@
 /** `restore --into`: starts a read-only copy beside the cluster, which it does not touch. */
 
-import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  renameSync,
+  statSync,
+  unlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { join, resolve } from "node:path";
 import { findAgent, readView } from "../../../cli/client/agent-client.js";
 import { CliError, describeError } from "../../../cli/errors.js";
@@ -141,7 +150,7 @@ async function restoreInto(repository: Repository, request: Request, terminal: T
     change: async (copy) => void (await copy.query(detachSubscriptionsSql(plan.major))),
   }).finally(() => bar.end());
   await startReadOnly(home, bindir, libraries ?? (await librariesIn(directory)));
-  rmSync(join(home, unfinishedFile));
+  unlinkSync(join(home, unfinishedFile));
   for (const warning of warnings) terminal.note(`warning: ${warning}`);
   const result = {
     directory: home,
