@@ -124,6 +124,7 @@ runBenchmark("compare", async () => {
       megabytes: { type: "string", default: "10240" },
       tables: { type: "string", default: "20000" },
       databases: { type: "string", default: "1" },
+      indexes: { type: "boolean", default: false },
       runs: { type: "string", default: "3" },
       keep: { type: "boolean", default: false },
     },
@@ -132,6 +133,7 @@ runBenchmark("compare", async () => {
   const shape = {
     tables: wholeNumber("--tables", values.tables),
     databases: wholeNumber("--databases", values.databases),
+    hasIndexes: values.indexes,
   };
   const runs = wholeNumber("--runs", values.runs);
   return inDirectory(values.keep, async (directory) => {

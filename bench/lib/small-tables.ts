@@ -4,6 +4,8 @@ export interface Shape {
   readonly databases: number;
   /** In all databases together. */
   readonly tables: number;
+  /** Gives each table a primary key. */
+  readonly hasIndexes?: boolean;
 }
 
 /** Each new table holds locks until its commit. */
@@ -12,7 +14,7 @@ const tablesPerCommit = 250;
 /** Creates tables of one row each, and returns the names of their databases. */
 export async function createSmallTables(
   run: (database: string, sql: string) => Promise<unknown>,
-  { databases, tables }: Shape,
+  { databases, tables, hasIndexes }: Shape,
 ): Promise<string[]> {
   const names = Array.from({ length: databases }, (_, index) => `tenant${index}`);
   const [first] = names;
@@ -22,6 +24,7 @@ export async function createSmallTables(
     first,
     `DO $$ BEGIN FOR i IN 1..${Math.ceil(tables / databases)} LOOP
        EXECUTE format('CREATE TABLE t%s AS SELECT 1 AS id', i);
+       ${hasIndexes ? "EXECUTE format('ALTER TABLE t%s ADD PRIMARY KEY (id)', i);" : ""}
        IF i % ${tablesPerCommit} = 0 THEN COMMIT; END IF;
      END LOOP; END $$`,
   );

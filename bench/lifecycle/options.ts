@@ -14,7 +14,7 @@ export interface LifecycleOptions {
   readonly only: readonly string[] | null;
   readonly sizesMb: readonly number[];
   readonly pairs: readonly Pair[];
-  /** The small tables that each upgrade has besides pgbench's. */
+  /** The small tables that each cluster has besides pgbench's. */
   readonly shape: Shape;
   /** Also kill nodes at each step, on a small database. */
   readonly kills: boolean;

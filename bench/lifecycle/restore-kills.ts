@@ -46,7 +46,7 @@ async function killAtStep(cluster: DemoCluster, index: number, killed: (typeof v
 }
 
 export function measureRestoreKills(keep: boolean): Promise<Measured[]> {
-  return withBackedUpCluster(1, keep, async (cluster) => {
+  return withBackedUpCluster({ sizeMb: 1, keep }, async (cluster) => {
     const results: Measured[] = [];
     for (let index = 0; index < stepCount; index++) {
       for (const killed of victimSets) {

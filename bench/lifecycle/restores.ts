@@ -11,6 +11,7 @@ import { waitFor } from "../../test/harness/wait.js";
 import { succeed } from "../../test/support/backups.js";
 import { addRow, losePrimary, rowsEverywhere } from "../../test/support/restores.js";
 import { inDirectory, note } from "../lib/run.js";
+import type { Shape } from "../lib/small-tables.js";
 import type { LifecycleOptions, Measured } from "./options.js";
 import { limitMs, withBackedUpCluster } from "./restore-cluster.js";
 import { measureRestoreKills } from "./restore-kills.js";
@@ -67,8 +68,8 @@ export type RestoreRun = Awaited<ReturnType<typeof measureRestore>> & {
   readonly round: number;
 };
 
-function measureSeries(sizeMb: number, keep: boolean): Promise<RestoreRun[]> {
-  return withBackedUpCluster(sizeMb, keep, async (cluster) => {
+function measureSeries(sizeMb: number, shape: Shape, keep: boolean): Promise<RestoreRun[]> {
+  return withBackedUpCluster({ sizeMb, shape, keep }, async (cluster) => {
     const pooler = await TestPooler.start(cluster);
     const results: RestoreRun[] = [];
     const kept: number[] = [];
@@ -81,7 +82,7 @@ function measureSeries(sizeMb: number, keep: boolean): Promise<RestoreRun[]> {
         const time = await addRow(cluster, last);
         await addRow(cluster, discarded);
         kept.push(last, next);
-        results.push({ sizeMb, round, ...(await measureRestore(pooler, time, next, kept)) });
+        results.push({ sizeMb, ...shape, round, ...(await measureRestore(pooler, time, next, kept)) });
       }
     } finally {
       await pooler.stop();
@@ -90,8 +91,8 @@ function measureSeries(sizeMb: number, keep: boolean): Promise<RestoreRun[]> {
   });
 }
 
-export async function measureRestores({ sizesMb, kills, keep }: LifecycleOptions): Promise<Measured[]> {
+export async function measureRestores({ sizesMb, shape, kills, keep }: LifecycleOptions): Promise<Measured[]> {
   const results: Measured[] = [];
-  for (const sizeMb of sizesMb) results.push(...(await measureSeries(sizeMb, keep)));
+  for (const sizeMb of sizesMb) results.push(...(await measureSeries(sizeMb, shape, keep)));
   return kills ? [...results, ...(await measureRestoreKills(keep))] : results;
 }
