@@ -1,6 +1,6 @@
 /** The SQL of a comparison. It reads only catalogs, and leaves all other relations to extension/compare. */
 
-import { type RelationRead, relationsPerRequest } from "../state/reads.js";
+import { type RelationRead, relationsPerStatement } from "../state/reads.js";
 
 /** A connection limit of -2 marks a database whose DROP has begun. */
 export const databasesSql = `
@@ -21,14 +21,18 @@ const ownerSql = `coalesce(i.indrelid, CASE WHEN c.relkind = 't' THEN coalesce(
   (SELECT refobjid FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'i' LIMIT 1),
   (SELECT oid FROM pg_class WHERE oid < 16384 AND reltoastrelid = c.oid)) END)`;
 
-/** pg_relation_size() would wait for a lock, so the size is an estimate. The first file covers a table that has not been vacuumed since it was filled. */
+/**
+ * pg_relation_size() would wait for a lock, so the size is an estimate. The first file covers a table that has not been vacuumed since it was filled.
+ * With a plain join, every statement would read all of pg_index.
+ */
 const relationRowsSql = `
 SELECT c.oid::int8, n.nspname AS schema, c.relname AS name, format('%I.%I', n.nspname, c.relname) AS "qualifiedName",
        ${kindSql} AS kind, c.relisshared AS "isShared", ${ownerSql}::int8 AS owner,
        ARRAY(SELECT inhparent::int8 FROM pg_inherits WHERE inhrelid = c.oid) AS parents, page.bytes AS "bytesPerPage",
        greatest(c.relpages, (pg_stat_file(pg_relation_filepath(c.oid), true)).size / page.bytes) AS pages
-  FROM (SELECT * FROM pg_class WHERE relkind IN ('r', 'm', 'p', 'S', 'f', 'i', 't') AND oid > $1 ORDER BY oid LIMIT ${relationsPerRequest}) c
-       JOIN pg_namespace n ON n.oid = c.relnamespace LEFT JOIN pg_index i ON i.indexrelid = c.oid,
+  FROM (SELECT * FROM pg_class WHERE relkind IN ('r', 'm', 'p', 'S', 'f', 'i', 't') AND oid > $1 ORDER BY oid LIMIT ${relationsPerStatement}) c
+       JOIN pg_namespace n ON n.oid = c.relnamespace
+       LEFT JOIN LATERAL (SELECT indrelid, indisvalid FROM pg_index WHERE indexrelid = c.oid LIMIT 1) i ON true,
        (SELECT current_setting('block_size')::int) page (bytes)`;
 
 /** Returns the bytes of one JSON array, in UTF-8 if $2 is true. An agent parses that much faster than rows. */

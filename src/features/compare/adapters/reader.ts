@@ -5,15 +5,16 @@ import type pg from "pg";
 import { describeError } from "../../../control/errors.js";
 import { isUnable, type Unable, unable } from "../../../control/values/unable.js";
 import { oneRow } from "../../../postgres/client/connection.js";
-import type {
-  Contents,
-  Failure,
-  ListedDatabase,
-  Outcome,
-  Relation,
-  RelationRead,
-  Request,
-  Result,
+import {
+  type Contents,
+  continuationOf,
+  type Failure,
+  type ListedDatabase,
+  type Outcome,
+  type Relation,
+  type RelationRead,
+  type Request,
+  type Result,
 } from "../state/reads.js";
 import { codeOf, isFault, isFaultOfRead } from "./faults.js";
 import { batchSql, databasesSql, pagesSql, relationsSql } from "./queries.js";
@@ -25,6 +26,8 @@ type InDatabase = Exclude<Request, { kind: "databases" }>;
 const requestMs = 1500;
 /** Up to this size, a statement of its own would be a notable part of the cost of a read. */
 const smallPages = 128;
+/** A login costs more than listing the relations of one statement. The limit keeps an answer small. */
+const listingsPerRequest = 4;
 const maxMessageLength = 300;
 const lockTimeout = "55P03";
 const statementTimeout = "57014";
@@ -83,6 +86,17 @@ function readIn(sessions: Sessions, nameInHex: string, request: InDatabase): Pro
 }
 
 async function listRelations(client: pg.Client, afterOid: number): Promise<Relation[]> {
+  const deadlineMs = performance.now() + requestMs;
+  const lists: Relation[][] = [];
+  for (let next: number | null = afterOid; next !== null && lists.length < listingsPerRequest;) {
+    const list = await listOnce(client, next);
+    lists.push(list);
+    next = performance.now() > deadlineMs ? null : continuationOf(list);
+  }
+  return lists.flat();
+}
+
+async function listOnce(client: pg.Client, afterOid: number): Promise<Relation[]> {
   const ask = (converts: boolean) => oneRow<{ list: Buffer }>(client, relationsSql, [afterOid, converts]);
   // Not every name has an equivalent in UTF-8.
   const { list } = await ask(true).catch((error: unknown) => (isFault(error) ? ask(false) : Promise.reject(error)));

@@ -4,7 +4,7 @@ import * as v from "valibot";
 import { CommandError } from "../../../agent/errors.js";
 import { command } from "../../../agent/requests/command.js";
 import { nodeArg, outline } from "../../../agent/requests/schemas.js";
-import type { Order, Reply, Request } from "../state/reads.js";
+import type { Order, RelationRead, Reply, Request } from "../state/reads.js";
 import type { Subject } from "../state/record.js";
 
 export interface ComparedNode {
@@ -17,10 +17,16 @@ function withServer(node: ComparedNode | null): ComparedNode {
   throw new CommandError("no-server", "the node's server is not running");
 }
 
-const upTo = (max: number) => v.pipe(v.number(), v.safeInteger(), v.minValue(0), v.maxValue(max));
-const list = <S extends v.GenericSchema>(item: S) => v.pipe(v.array(item), v.readonly());
-const oid = upTo(2 ** 32 - 1);
-const block = upTo(2 ** 32 - 1);
+const isUint32 = (value: unknown) => typeof value === "number" && value >>> 0 === value;
+const isRange = (value: unknown) => Array.isArray(value) && value.length === 2 && value.every(isUint32);
+
+/** These numbers become part of a statement. A request has thousands of reads, for which a nested schema would take far longer. */
+function isRelationRead(value: unknown): boolean {
+  const { oid, ranges } = (value ?? {}) as { oid?: unknown; ranges?: unknown };
+  return isUint32(oid) && Array.isArray(ranges) && ranges.every(isRange);
+}
+
+const oid = v.custom<number>(isUint32);
 const database = v.object({ oid, name: v.string(), nameInHex: v.pipe(v.string(), v.regex(/^([0-9a-f]{2})+$/)) });
 
 const request: v.GenericSchema<Request> = v.variant("kind", [
@@ -29,7 +35,7 @@ const request: v.GenericSchema<Request> = v.variant("kind", [
   v.object({
     kind: v.picklist(["digests", "pages"]),
     database,
-    tables: list(v.object({ oid, ranges: list(v.tuple([block, block])) })),
+    tables: v.custom<readonly RelationRead[]>((value) => Array.isArray(value) && value.every(isRelationRead)),
   }),
 ]);
 

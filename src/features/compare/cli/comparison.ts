@@ -2,11 +2,11 @@
 
 import {
   type Answer,
+  continuationOf,
   type Database,
   type ListedDatabase,
   type Relation,
   type Request,
-  relationsPerRequest,
 } from "../state/reads.js";
 import { isSameSubject, type Subject } from "../state/record.js";
 import { Interruption, Nodes, type NodesOptions } from "./nodes.js";
@@ -148,7 +148,7 @@ export class Comparison {
       const answers = await this.#list({ kind: "relations", database, afterOid }, tally);
       const lists = answers.map(({ relations = [] }) => relations);
       for (const relation of lists.flat()) if (!byOid.has(relation.oid)) byOid.set(relation.oid, relation);
-      afterOid = Math.min(...lists.map((list) => list[relationsPerRequest - 1]?.oid ?? Number.POSITIVE_INFINITY));
+      afterOid = Math.min(...lists.map((list) => continuationOf(list) ?? Number.POSITIVE_INFINITY));
     }
     return [...byOid.values()];
   }

@@ -12,8 +12,8 @@ import type { Tally } from "./tally.js";
 /** What one statement reads, and with that how long it keeps its snapshot and its lock. */
 const statementBytes = 16 * 1024 * 1024;
 const requestBytes = 16 * statementBytes;
-/** Each request logs in, which costs as much as reading 200 small tables. */
-export const tablesPerRequest = 2000;
+/** Each request logs in, which costs as much as reading hundreds of small tables. An agent accepts requests of up to 256 kB. */
+export const tablesPerRequest = 4000;
 const pagesPerDigest = 16;
 /** These two limit the size of requests and answers. */
 const digestsPerRequest = 2048;

@@ -5,7 +5,13 @@ import type { Lsn } from "../../../control/values/lsn.js";
 /** Release 0.9.0 requires this in every request and answer. */
 export const method = "pages";
 
-export const relationsPerRequest = 1000;
+/** Release 0.9.0 takes a shorter list for the last one. */
+export const relationsPerStatement = 1000;
+
+/** Returns the OID after which a list of relations may continue, or null if the list is the last one. */
+export function continuationOf(relations: readonly Relation[]): number | null {
+  return relations.length % relationsPerStatement === 0 ? (relations.at(-1)?.oid ?? null) : null;
+}
 
 /** The pages from the first up to, but not including, the second. */
 export type Range = readonly [from: number, to: number];
@@ -49,7 +55,7 @@ export interface RelationRead {
 
 export type Request =
   | { readonly kind: "databases" }
-  /** Lists up to `relationsPerRequest` relations, in the order of their OIDs. Its outcome says whether that has worked. */
+  /** Lists the next relations, in the order of their OIDs; see `continuationOf`. Its outcome says whether that has worked. */
   | { readonly kind: "relations"; readonly database: Database; readonly afterOid: number }
   /** Has an outcome for each of the first tables, and for at least one. The caller asks again for the others. */
   | { readonly kind: "digests" | "pages"; readonly database: Database; readonly tables: readonly RelationRead[] };

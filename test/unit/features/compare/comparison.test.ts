@@ -17,7 +17,7 @@ import {
   type RelationRead,
   type Reply,
   type Request,
-  relationsPerRequest,
+  relationsPerStatement,
 } from "../../../../src/features/compare/state/reads.js";
 import {
   changedRecord,
@@ -48,6 +48,8 @@ class Server {
   torn: number[] = [];
   /** The number of further tables, which have the same rows and no index. */
   twins = 0;
+  /** How many statements list relations for one request. Release 0.9.0 has one. */
+  listings = 4;
   hasDatabase = true;
   /** All have the same contents. */
   databases = ["shop"];
@@ -100,7 +102,8 @@ class Server {
       };
       const relations = [relation(9, "orders", "table", null), relation(indexOid, "orders_key", this.indexKind, 9)];
       for (let at = 1; at <= this.twins; at++) relations.push(relation(indexOid + at, `twin${at}`, "table", null));
-      const listed = relations.filter(({ oid }) => oid > request.afterOid).slice(0, relationsPerRequest);
+      const length = this.listings * relationsPerStatement;
+      const listed = relations.filter(({ oid }) => oid > request.afterOid).slice(0, length);
       return { outcomes: [opened], relations: this.rows === null ? [] : listed };
     }
     // Like a server that runs out of time, it answers for only one table.
@@ -414,6 +417,16 @@ test("tables beyond the first request are compared, or are unfinished after an i
     if (kind === "digests") Object.assign(b, { isPrimary: true });
   });
   assert.deepEqual([unfinishedTables.length, unfinishedTables.at(-1)], [tablesPerRequest + 1, last]);
+});
+
+test("every table is compared although the nodes list different numbers of them at once", async () => {
+  const twins = 2 * relationsPerStatement + 1;
+  const { found } = await compare((servers) => {
+    for (const server of Object.values(servers)) Object.assign(server, { twins: twins - 1, rows: new Map() });
+    Object.assign(servers.c, { twins, listings: 1 });
+    servers.c.fail = ({ oid }) => (oid === indexOid + twins ? damaged() : null);
+  });
+  assert.deepEqual(found, [`c public.twin${twins} unreadable`]);
 });
 
 /** Gives each page a request of its own, in each of five databases. */
