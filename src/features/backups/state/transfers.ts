@@ -1,4 +1,4 @@
-/** How many WAL segments travel at once. One at a time, each costs about six round trips. The operator's options come first. */
+/** How many files travel at once. One at a time, each WAL segment costs about six round trips. The operator's options come first. */
 
 type Options = Readonly<Record<string, string>>;
 
@@ -25,14 +25,22 @@ export function parallelFetches(options: Options): number {
   return Number(options["process-max"] ?? (options["repo1-type"] === "sftp" ? 3 : 8));
 }
 
-/** The options with which archive-get fetches ahead. The spool may share its volume with a server. */
-export function prefetchOptions(options: Options, spool: string, freeBytes: number): string[] {
+/** The options with which a restore that users wait for copies files. The node's own server may be running beside it. */
+export function parallelRestoreOptions(options: Options, cores: number): string[] {
+  return "process-max" in options ? [] : [`--process-max=${Math.min(parallelFetches(options), cores, 4)}`];
+}
+
+/**
+ * The options with which archive-get fetches ahead. The spool may share its volume with a server.
+ * @param segments the most that replay can need. pgBackRest delivers none before it has ended its idle processes, at 0.1 s each.
+ */
+export function prefetchOptions(options: Options, spool: string, freeBytes: number, segments: number): string[] {
   if (options["archive-async"] === "n") return ["--no-archive-async"];
   const queueMax = options["archive-get-queue-max"] ?? Math.floor(Math.min(2 ** 30, freeBytes / 8));
   return [
     "--archive-async",
     `--spool-path=${spool}`,
-    `--process-max=${parallelFetches(options)}`,
+    `--process-max=${Math.min(parallelFetches(options), Math.max(1, segments))}`,
     `--archive-get-queue-max=${queueMax}`,
     // An earlier answer that a segment is missing would end recovery.
     "--archive-missing-retry",

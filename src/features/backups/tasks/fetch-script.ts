@@ -60,19 +60,22 @@ fi`;
  * earlier timeline, where the same position holds WAL that a failover or restore has discarded.
  *
  * Segments are fetched ahead. One that recovery reads again is fetched alone, because pgBackRest would first finish its
- * present batch, and then begin another.
+ * present batch, and then begin another. Recovery reads ahead of what it replays, so that need not be the last segment.
+ * The file "fetched" therefore lists the last 16.
  * @param timeline the one that recovery follows
+ * @param segments the most that recovery can need
  */
 export function installFetchScript(
   repository: Repository,
   directory: string,
   bindir: string,
   timeline: number,
+  segments: number,
 ): string {
   const work = join(directory, workDirectory);
   const options = [...commonArguments(repository), `--pg1-path=${directory}`, `--lock-path=${work}`];
   const freeBytes = availableBytes(statfsSync(directory));
-  const ahead = prefetchOptions(optionsOf(repository), work, freeBytes).map(quote).join(" ");
+  const ahead = prefetchOptions(optionsOf(repository), work, freeBytes, segments).map(quote).join(" ");
   const program = [join(programDirectory(), "pgbackrest"), ...options].map(quote).join(" ");
   const waldump = `${quote(join(bindir, "pg_waldump"))} -r Tablespace`;
   const script = `work=${quote(work)}
@@ -83,11 +86,13 @@ missing=$work/missing.\${1#????????}
 case $1 in *.history) ;; *) if [ -e "$missing" ] && { [ -e "$work/ended" ] || [ "$(cat "$missing")" != "$1" ]; }; then exit 1; fi ;; esac
 if [ -e "$file.redirected" ]; then cp "$file.redirected" "$file" || exit 255; else
   get() { ${program} --log-level-console=off --log-level-stderr=error "$@"; }
-  if [ -e "$missing" ] || [ -e "$work/recent/00000001\${1#????????}" ]; then get --no-archive-async archive-get "$1" "$file"
+  fetched=; [ ! -e "$work/fetched" ] || read -r fetched <"$work/fetched"
+  if [ -e "$missing" ] || [ "\${fetched#*"\${1#????????}"}" != "$fetched" ]; then get --no-archive-async archive-get "$1" "$file"
   else get ${ahead} archive-get "$1" "$file"; fi
   case $? in 0) ;; 1) echo "$1" >"$missing" || exit 255; exit 1 ;; *) exit 255 ;; esac
   rm -f "$missing"
   case $1 in *.history) mv "$file" "$2" || exit 255; exit ;; esac
+  printf '%.272s\\n' "\${1#????????} $fetched" >"$work/fetched" || exit 255
   records=$(${waldump} "$file" 2>/dev/null)
   if [ $? -gt 1 ]; then echo "ERROR: could not run pg_waldump" >&2; exit 255; fi
   case $records in *'desc: CREATE '*) echo "${heldPrefix}$1" >&2; exit 255 ;; esac

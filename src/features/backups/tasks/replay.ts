@@ -100,7 +100,7 @@ export class Replay {
     const { directory, bindir, signal } = this.#options;
     const { databases, hasBadPages, doubt } =
       this.#options.objects ?? (await objectsIn(this.#repository, this.#plan, { signal }));
-    const command = installFetchScript(this.#repository, directory, bindir, this.#plan.timeline);
+    const command = installFetchScript(this.#repository, directory, bindir, this.#plan.timeline, this.#mostSegments());
     writeFileSync(join(directory, "recovery.signal"), "");
     for (let recorded = await recordedSettings(directory, bindir); ;) {
       const server = this.#start({ ...recorded, restore_command: command }, databases);
@@ -128,6 +128,13 @@ export class Replay {
         throw error;
       }
     }
+  }
+
+  /** Without a target, replay also gets whatever has been archived since the plan was made. */
+  #mostSegments(): number {
+    const { backup, stop, archivedToLsn } = this.#plan;
+    if (stop.kind === "latest") return Number.POSITIVE_INFINITY;
+    return Math.ceil(lsnDifference(archivedToLsn, backup.startLsn) / Number(this.#segmentBytes));
   }
 
   #start(base: Settings, databases: readonly string[]): PrivateServer {

@@ -1,6 +1,7 @@
 /** Restores the files of a backup into a directory of their own. */
 
 import { existsSync, mkdirSync, statfsSync } from "node:fs";
+import { availableParallelism } from "node:os";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Deadline } from "../../../postgres/deadline.js";
@@ -11,9 +12,10 @@ import { endBackgroundTransfers } from "../../../postgres/wal/background-transfe
 import { emptyDirectory } from "../../../storage/deletion.js";
 import { removeFileSync } from "../../../storage/durable-file.js";
 import { availableBytes } from "../../../storage/free-space.js";
-import type { Repository } from "../adapters/config-file.js";
+import { optionsOf, type Repository } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
 import { earlierBackupHint, type RestorePlan } from "../state/plan.js";
+import { parallelRestoreOptions } from "../state/transfers.js";
 import { withScratch } from "./archive-files.js";
 import { workDirectory } from "./fetch-script.js";
 import { pgbackrest, type RunOptions, requireSupported } from "./pgbackrest.js";
@@ -25,6 +27,8 @@ export interface RestoreOptions extends RunOptions {
   readonly tablespaces: string | null;
   /** Directories for single tablespaces, by OID. The backup must have each of them. */
   readonly places?: Readonly<Record<string, string>>;
+  /** Copies several files at a time, unless the operator has set process-max. */
+  readonly isParallel?: boolean;
   readonly onProgress?: ((progress: Bytes) => void) | undefined;
 }
 
@@ -47,6 +51,7 @@ export async function restoreFiles(repository: Repository, plan: RestorePlan, op
     // With any other type, pgBackRest would compare the backup with the newest timeline.
     "--type=immediate",
     isResumed ? "--delta" : "--no-delta",
+    ...(options.isParallel ? parallelRestoreOptions(optionsOf(repository), availableParallelism()) : []),
     ...(tablespaces === null ? [] : [`--tablespace-map-all=${tablespaces}`]),
     ...Object.entries(places).map(([oid, path]) => `--tablespace-map=${oid}=${path}`),
   ];

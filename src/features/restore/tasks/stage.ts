@@ -83,6 +83,7 @@ async function stageInto(
     directory,
     tablespaces: null,
     places,
+    isParallel: true,
     signal,
     onProgress: showing("restoring files"),
   });

@@ -19,7 +19,7 @@ import {
   withOwnCommand,
   withoutOwnCommand,
 } from "../../../../src/features/backups/state/shell-commands.js";
-import { prefetchOptions } from "../../../../src/features/backups/state/transfers.js";
+import { parallelRestoreOptions, prefetchOptions } from "../../../../src/features/backups/state/transfers.js";
 import { withScratch } from "../../../../src/features/backups/tasks/archive-files.js";
 
 test("a remote repository needs a passphrase or a refusal of one, unless the cluster already uses it", () => {
@@ -261,7 +261,7 @@ test("only object stores are archived to asynchronously by default, and the oper
 
 test("WAL is fetched ahead into an eighth of the free space at most, unless the operator's options differ", () => {
   const chosen = (options: Record<string, string>, freeBytes: number) =>
-    prefetchOptions(options, "/work", freeBytes).join(" ");
+    prefetchOptions(options, "/work", freeBytes, Number.POSITIVE_INFINITY).join(" ");
   assert.match(chosen({}, 2 ** 40), /--process-max=8 --archive-get-queue-max=1073741824 /);
   assert.match(chosen({ "repo1-type": "sftp" }, 8e8), /--process-max=3 --archive-get-queue-max=100000000 /);
   assert.match(
@@ -269,4 +269,17 @@ test("WAL is fetched ahead into an eighth of the free space at most, unless the 
     /--process-max=2 --archive-get-queue-max=4GiB /,
   );
   assert.equal(chosen({ "archive-async": "n" }, 2 ** 40), "--no-archive-async");
+});
+
+test("a restore copies one file for each core at a time and four at most, unless the operator's options differ", () => {
+  assert.deepEqual(parallelRestoreOptions({}, 2), ["--process-max=2"]);
+  assert.deepEqual(parallelRestoreOptions({}, 64), ["--process-max=4"]);
+  assert.deepEqual(parallelRestoreOptions({ "repo1-type": "sftp" }, 64), ["--process-max=3"]);
+  assert.deepEqual(parallelRestoreOptions({ "process-max": "1" }, 64), []);
+});
+
+test("no more processes fetch WAL than there are segments to replay", () => {
+  const processes = (segments: number) =>
+    prefetchOptions({}, "/work", 2 ** 40, segments).find((option) => option.startsWith("--process-max="));
+  assert.deepEqual([0, 3, 100].map(processes), ["--process-max=1", "--process-max=3", "--process-max=8"]);
 });
