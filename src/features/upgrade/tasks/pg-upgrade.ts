@@ -19,6 +19,9 @@ export interface PgUpgrade {
   readonly logFile: string;
 }
 
+/** How many databases are restored at a time. */
+export const parallelJobs = Math.min(8, availableParallelism());
+
 /** The old server keeps its own configuration, but must not reach anything or remove WAL that a rollback needs. */
 export function isolatedSettings({ pgdata, configFile }: NodeFiles): string[] {
   return [
@@ -42,7 +45,7 @@ export async function runPgUpgrade(
   await withSocketDirectory(async (sockets) => {
     const args = [
       "--link",
-      `--jobs=${Math.min(8, availableParallelism())}`,
+      `--jobs=${parallelJobs}`,
       ...(target.major >= 15 ? ["--no-sync"] : []),
       `--username=${superuser}`,
       `--socketdir=${sockets}`,

@@ -11,10 +11,12 @@ import { describeError } from "../../../control/errors.js";
 import { createStandbySignal } from "../../../postgres/config/standby-signal.js";
 import { toolConnection } from "../../../postgres/server/tools.js";
 import { readBytes } from "../../../storage/limited-read.js";
+import { Queue } from "../../../storage/queue.js";
 import { convertPrimary, failureLog } from "./convert.js";
 import { UpgradeError } from "./errors.js";
 import { listTree, unhurried } from "./files.js";
 import type { LiveServer } from "./live-server.js";
+import { parallelJobs } from "./pg-upgrade.js";
 import { type Cluster, createCluster, type Origin, tryStart, withScratchServer } from "./scratch-cluster.js";
 import { fromHex, inHex, runStatements } from "./single-user.js";
 import { createSlotSql } from "./slots.js";
@@ -126,29 +128,31 @@ async function copySchema(
   server: LiveServer,
   copy: Cluster & { superuser: string; major: number },
 ): Promise<void> {
-  const file = join(context.root, "dump");
   const session = { environment: sessionEnvironment(copy.major) };
   // The sessions of `server` log in with these too.
   const libpq = Object.fromEntries(Object.entries(process.env).filter(([name]) => /^PG[A-Z]/.test(name)));
-  const dump = (tool: string, database: string | null, args: readonly string[]) => {
+  // One dump runs at a time, because it locks every table of its database, and the live server's lock table is limited.
+  const dumps = new Queue();
+  const dump = (tool: string, database: string | null, file: string, args: readonly string[]) => {
     const { dsn, environment: password } = toolConnection(server.dsnOf(database), "pg_replica upgrade");
     const environment = { ...libpq, ...password, ...session.environment };
     const common = ["--binary-upgrade", "--no-password", "--lock-wait-timeout=30s", `--role=${copy.superuser}`];
-    return runUpgradeTool(context, copy.bindir, tool, [...common, `--dbname=${dsn}`, `--file=${file}`, ...args], {
-      environment,
-    });
+    const all = [...common, `--dbname=${dsn}`, `--file=${file}`, "--no-sync", ...args];
+    return dumps.run(() => runUpgradeTool(context, copy.bindir, tool, all, { environment }));
   };
   await withScratchServer(context, copy, [], async (connection) => {
-    await dump("pg_dumpall", null, ["--roles-only", "--no-role-passwords", "--no-sync"]);
+    const roles = join(context.root, "roles");
+    await dump("pg_dumpall", null, roles, ["--roles-only", "--no-role-passwords"]);
     await runUpgradeTool(
       context,
       copy.bindir,
       "psql",
-      [...connection, "-Xq", "-v", "ON_ERROR_STOP=1", "-f", file, "template1"],
+      [...connection, "-Xq", "-v", "ON_ERROR_STOP=1", "-f", roles, "template1"],
       session,
     );
-    for (const database of await server.databases()) {
-      await dump("pg_dump", database, ["--schema-only", "--format=custom", "--no-sync"]);
+    const copyDatabase = async (database: string, job: number) => {
+      const file = join(context.root, `dump${job}`);
+      await dump("pg_dump", database, file, ["--schema-only", "--format=custom"]);
       const args = [
         ...connection,
         "--create",
@@ -158,6 +162,24 @@ async function copySchema(
         file,
       ];
       await runUpgradeTool(context, copy.bindir, "pg_restore", args, session);
-    }
+    };
+    const databases = await server.databases();
+    // The other restores log in to template1, so it cannot be replaced beside them.
+    if (databases.includes("template1")) await copyDatabase("template1", 0);
+    const others = databases.filter((database) => database !== "template1");
+    await inJobs(others, copyDatabase);
   });
+}
+
+/** After a failure, this begins no further database, and waits for those that have begun. */
+async function inJobs(databases: readonly string[], work: (database: string, job: number) => Promise<void>) {
+  const queue = databases.values();
+  const errors: unknown[] = [];
+  const drain = async (job: number) => {
+    for (const database of queue) {
+      if (errors.length === 0) await work(database, job).catch((error: unknown) => errors.push(error));
+    }
+  };
+  await Promise.all(Array.from({ length: parallelJobs }, (_, job) => drain(job)));
+  if (errors.length > 0) throw errors[0];
 }

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import * as v from "valibot";
 import { surveyLayout } from "../../../postgres/directory/layout.js";
 import { stagingPlace } from "../../../postgres/volumes/mounts.js";
-import { removeTree } from "../../../storage/deletion.js";
+import { removeTreeSync } from "../../../storage/deletion.js";
 import { replaceFileDurably } from "../../../storage/durable-file.js";
 import { maxLargeFileBytes, readBytesSync } from "../../../storage/limited-read.js";
 import { endWorkers } from "./workers.js";
@@ -36,7 +36,7 @@ export class Workspace {
   async remove(): Promise<void> {
     if (!existsSync(this.root)) return;
     await endWorkers(this.root);
-    await removeTree(this.root, "own");
+    removeTreeSync(this.root, "own");
   }
 
   writeSpec(spec: UpgradeSpec): void {
