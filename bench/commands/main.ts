@@ -7,26 +7,28 @@ import { showTable } from "../lib/show-table.js";
 import { round } from "../lib/statistics.js";
 import { measureBare } from "./bare.js";
 import { hosts, type Place } from "./machines.js";
-import { measureJoinAndRestart, measureMove, measureSecure } from "./managed.js";
-import { allowanceMs, factor, type Row, rows, type Times } from "./rows.js";
+import { measureMove, measureNewCluster, measureSecure } from "./managed.js";
+import { budgetOf, type Row, rows, type Times } from "./rows.js";
 
 const measurements = {
-  join: measureJoinAndRestart,
-  restart: measureJoinAndRestart,
+  join: measureNewCluster,
+  restart: measureNewCluster,
+  backup: measureNewCluster,
   secure: measureSecure,
   move: measureMove,
+  pause: measureMove,
 };
 
 async function measure(place: Place, chosen: readonly Row[]) {
   note("measuring the bare tools");
-  const bare = await measureBare(place);
+  const bare = await measureBare(place, chosen);
   let managed: Partial<Times> = {};
   const results = [];
   for (const row of chosen) {
     note(`measuring ${row}`);
-    if (managed[row] === undefined) managed = await measurements[row](place);
-    const [bareMs, managedMs = Number.NaN] = [bare[row], managed[row]];
-    const budgetMs = factor * bareMs + allowanceMs[row];
+    if (managed[row] === undefined) managed = await measurements[row](place, chosen);
+    const [bareMs = Number.NaN, managedMs = Number.NaN] = [bare[row], managed[row]];
+    const budgetMs = budgetOf(row, bareMs);
     results.push({ row, bareMs, managedMs, ratio: round(managedMs / bareMs), budgetMs, held: managedMs <= budgetMs });
   }
   return results;

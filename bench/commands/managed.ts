@@ -9,24 +9,26 @@ import {
 } from "../../test/integration/setup/patroni-cluster.js";
 import { Machine, tokenIn } from "../../test/lab/machines.js";
 import { summarize } from "../lib/statistics.js";
-import { asPostgres, home, linkPrograms, load, type Place, timed, withNodes } from "./machines.js";
-import { restarts, type Times } from "./rows.js";
+import { asPostgres, createRepository, home, linkPrograms, load, longestPause, type Place, timed, withNodes } from "./machines.js";
+import { type Row, restarts, type Times } from "./rows.js";
 
 const cli = `${asPostgres} pg_replica`;
 
-export function measureJoinAndRestart(place: Place): Promise<Partial<Times>> {
+export function measureNewCluster(place: Place, chosen: readonly Row[]): Promise<Partial<Times>> {
   return withNodes(place, async (nodes) => {
     const [a, b, c] = nodes;
     await linkPrograms(nodes);
     const token = tokenIn(await a.run("pg_replica setup --yes"));
     await load(a, place);
     const join = (machine: Machine) => timed(() => machine.run(`pg_replica setup --yes --join ${token}`));
+    const whenReady = async (command: string) => {
+      await a.waitForCommand("pg_replica doctor", /Failover would work now/);
+      return timed(() => a.run(`pg_replica ${command} --yes`));
+    };
     return {
       join: summarize([await join(b), await join(c)]).median,
-      restart: await restarts(async () => {
-        await a.waitForCommand("pg_replica doctor", /Failover would work now/);
-        return timed(() => a.run("pg_replica restart b --yes"));
-      }),
+      restart: await restarts(() => whenReady("restart b")),
+      ...(chosen.includes("backup") && { backup: await whenReady(`backup setup --repo ${await createRepository(a, place)}`) }),
     };
   });
 }
@@ -68,10 +70,13 @@ export async function measureMove(place: Place): Promise<Partial<Times>> {
     await a.waitForCommand(members, /\tc\t\S+\tReplica\tstreaming/);
     await load(a, place);
     const command = `pg_replica setup --from-patroni ${patroniFile} --yes`;
-    const move = await timed(async () => {
-      const token = tokenIn(await a.run(command));
-      for (const machine of [b, c]) await machine.run(`${command} --join ${token}`);
+    let move = Number.NaN;
+    const pause = await longestPause(a, async () => {
+      move = await timed(async () => {
+        const token = tokenIn(await a.run(command));
+        for (const machine of [b, c]) await machine.run(`${command} --join ${token}`);
+      });
     });
-    return { move };
+    return { move, pause };
   }).finally(() => etcd.destroy());
 }
