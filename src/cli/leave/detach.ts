@@ -21,7 +21,7 @@ import { deleteState, stateDirectories } from "../node/delete-state.js";
 import type { Terminal } from "../output/terminal.js";
 import { releaseDebianCluster } from "../setup/debian-files.js";
 import { type LocalNode, readLocalNode } from "../setup/local-node.js";
-import { serveStep } from "../setup/steps.js";
+import { serveSteps } from "../setup/step-process.js";
 import { cleanDatabases } from "./databases.js";
 import { type Departure, departureFile, type PlainServer, saveDeparture } from "./departure.js";
 import { confirmDecision, requireUsableData } from "./membership.js";
@@ -36,7 +36,7 @@ export interface LeaveStep {
 
 /** The hidden command "leave-step". */
 export function runLeaveStep(terminal: Terminal): Promise<void> {
-  return serveStep(terminal, perform);
+  return serveSteps(terminal, perform);
 }
 
 async function perform({ phase, server, departure }: LeaveStep, terminal: Terminal): Promise<void> {

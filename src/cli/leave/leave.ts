@@ -19,7 +19,7 @@ import { runSystemCommand, serverAccount } from "../setup/host.js";
 import { configDirectory, witnessEnvironmentFile } from "../setup/layout.js";
 import { type LocalNode, readEnvironment, readLocalNode } from "../setup/local-node.js";
 import { lockMachine } from "../setup/setup.js";
-import { runInChild } from "../setup/steps.js";
+import { runInChild } from "../setup/step-process.js";
 import { formatRows } from "../setup/summary.js";
 import { type Departure, type PlainServer, readDeparture } from "./departure.js";
 import type { LeaveStep } from "./detach.js";

@@ -133,7 +133,7 @@ function addSetup(program: Command, terminal: Terminal): void {
   );
   program
     .command("setup-step", { hidden: true })
-    .description("run one step as the server's user (started by setup)")
+    .description("run steps as the server's user (started by setup)")
     .action(async () => (await import("../setup/steps.js")).runStep(terminal));
   program
     .command("container-witness", { hidden: true })
@@ -171,7 +171,7 @@ function addLeave(program: Command, terminal: Terminal): void {
   withChange(leave).action(async (flags: LeaveFlags) => (await import("../leave/leave.js")).runLeave(flags, terminal));
   program
     .command("leave-step", { hidden: true })
-    .description("run one step as the server's user (started by leave)")
+    .description("run steps as the server's user (started by leave)")
     .action(async () => (await import("../leave/detach.js")).runLeaveStep(terminal));
 }
 

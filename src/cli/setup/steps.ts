@@ -1,34 +1,25 @@
-/**
- * The steps of `setup` that run as the server's user, each in a child process. Root never writes to that user's
- * directories, and secrets travel over a pipe instead of in arguments.
- */
+/** The steps of `setup` that run as the server's user; see `step-process.ts`. */
 
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { text } from "node:stream/consumers";
 import { initCluster } from "../../postgres/bootstrap/init.js";
 import { debianConfigRoot } from "../../postgres/config/debian-listing.js";
 import { checkStartup } from "../../postgres/config/startup-check.js";
 import { removeTreeSync } from "../../storage/deletion.js";
-import { onLines } from "../../storage/lines.js";
 import type { TokenContents } from "../../transport/join-token.js";
-import { CliError, describeError, exitCodeOf, exitCodes, hintOf } from "../errors.js";
+import { CliError, describeError } from "../errors.js";
 import { initdbArguments } from "../node/initdb-options.js";
 import { serverMajor, walSegmentBytes } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
 import type { PatroniProcess } from "../patroni/process.js";
 import { type Survey, surveyPatroni } from "../patroni/survey.js";
-import { ownProgram } from "../run.js";
 import { type AdoptionFlags, describeChangedSettings, readAdoptedSettings } from "./adoption.js";
 import { createClusterFromCopy } from "./cluster-from-copy.js";
 import { checkToken, generateCredentials, redeemToken } from "./credentials.js";
 import { createDataDirectory, type DataSource } from "./data-directory.js";
 import { setStartMode } from "./debian.js";
 import { type Advice, writeDebianFiles } from "./debian-files.js";
-import { becomeServerUser, cleanEnvironment } from "./host.js";
 import type { OwnCertificates } from "./inputs.js";
 import { type CredentialsPlan, type Plan, serverUser } from "./layout.js";
 import { readLocalNode } from "./local-node.js";
@@ -36,6 +27,7 @@ import { type Edits, editNode } from "./node-edits.js";
 import { type CertificateUpdate, updateCertificate } from "./own-certificate.js";
 import { type MoveStep, performMoveStep } from "./patroni-steps.js";
 import { loadSetupRestore } from "./restore.js";
+import { runInChild, serveSteps } from "./step-process.js";
 
 interface CredentialSources {
   readonly own: OwnCertificates;
@@ -70,77 +62,17 @@ interface Answers {
   readonly patroni: Survey;
 }
 
-interface Failure {
-  readonly message: string;
-  readonly hint: string;
-}
-
 export async function runAsServerUser(step: Step): Promise<void> {
   await runInChild("setup-step", step);
 }
 
 export async function askServerUser<Q extends Question>(question: Q): Promise<Answers[Q["kind"]]> {
-  return JSON.parse(await runInChild("setup-step", question));
-}
-
-/**
- * Returns the step's result as JSON, or "" if it has none.
- * @param command a hidden command that calls `serveStep`
- */
-export async function runInChild(command: string, step: object): Promise<string> {
-  const [program = "", ...args] = ownProgram();
-  const child = spawn(program, [...args, command], {
-    cwd: "/",
-    env: cleanEnvironment(),
-    stdio: ["pipe", "pipe", "inherit"],
-    // A process group of its own, which the child ends if this process dies.
-    detached: true,
-  });
-  child.stdin.on("error", () => undefined).write(`${JSON.stringify(step)}\n`);
-  const [output, [status, signal]] = await Promise.all([text(child.stdout), once(child, "exit")]);
-  if (status === exitCodes.done) return output;
-  const { message, hint }: Failure =
-    output === ""
-      ? { message: `a step ended with ${signal ?? `status ${status}`}`, hint: "Run this command again to continue." }
-      : JSON.parse(output);
-  throw new CliError(
-    "setup-failed",
-    message,
-    hint,
-    status === exitCodes.refused ? exitCodes.refused : exitCodes.failed,
-  );
+  return (await runInChild("setup-step", question)) as Answers[Q["kind"]];
 }
 
 /** The hidden command "setup-step". */
 export function runStep(terminal: Terminal): Promise<void> {
-  return serveStep(terminal, performStep);
-}
-
-/** Reads a step from standard input and writes its result or a `Failure` to standard output. */
-export async function serveStep<T>(
-  terminal: Terminal,
-  perform: (step: T, terminal: Terminal) => Promise<unknown>,
-): Promise<void> {
-  becomeServerUser();
-  const line = await new Promise<string>((resolve) => onLines(process.stdin, resolve));
-  // An orphaned initdb or pg_basebackup would interfere with the next attempt.
-  const abort = () => process.kill(-process.pid, "SIGKILL");
-  process.stdin.once("end", abort);
-  try {
-    // What init and join print is advice on starting the node, which setup does itself.
-    const result = await perform(JSON.parse(line), {
-      ...terminal,
-      interactive: process.stderr.isTTY === true,
-      print: () => undefined,
-    });
-    if (result !== undefined) terminal.print(JSON.stringify(result));
-  } catch (error) {
-    terminal.print(JSON.stringify({ message: describeError(error), hint: hintOf(error) } satisfies Failure));
-    process.exitCode = exitCodeOf(error);
-  } finally {
-    process.stdin.off("end", abort);
-    process.stdin.destroy();
-  }
+  return serveSteps(terminal, performStep);
 }
 
 async function performStep(step: Step | Question, terminal: Terminal): Promise<unknown> {
