@@ -148,13 +148,14 @@ async function planSettings(
   flags: NodeFlags,
   place: Configured,
   current: Readonly<Record<string, string>>,
+  written: ReadonlyMap<string, string>,
   bootstrap: boolean,
 ) {
   const own = ownSettings(flags, bootstrap);
   const carried = flags.hasNoFormerClients ? {} : carriedFromCommandLine(place.pgdata);
   const needed = new Map(checkServerSettings({ ...current, ...carried }).map((problem) => [problem.name, problem]));
   for (const [name, wanted] of Object.entries(carried)) {
-    const value = await readOwnSetting({ ...place, name });
+    const value = written.get(name) ?? "";
     if (value === wanted || needed.has(name)) continue;
     needed.set(name, { name, value, wanted, why: "it was on the server's command line" });
   }
@@ -209,14 +210,27 @@ async function planSettings(
   };
 }
 
+function givenOnCommandLine({ pgdata }: Configured): Array<[string, string]> {
+  const given = commandLineSettings(readFileIfThere(join(pgdata, "postmaster.opts")) ?? "");
+  return given.filter(([name]) => name !== "config_file");
+}
+
+/** Returns what the files say about the settings on the server's last command line. Reading each costs a process. */
+async function writtenValues(place: Configured, known: Readonly<Record<string, string>>): Promise<Map<string, string>> {
+  const read = async ([name]: [string, string]) =>
+    [name, known[name] ?? (await readOwnSetting({ ...place, name }))] as const;
+  return new Map(await Promise.all(givenOnCommandLine(place).map(read)));
+}
+
 /** Warns about the settings on the server's last command line that are not carried. */
-async function commandLineWarnings(place: Configured, settings: Readonly<Record<string, string>>): Promise<string[]> {
-  const warnings: string[] = [];
-  for (const [name, value] of commandLineSettings(readFileIfThere(join(place.pgdata, "postmaster.opts")) ?? "")) {
-    if (name in settings || name === "config_file" || (await readOwnSetting({ ...place, name })) === value) continue;
-    warnings.push(`warning: ${name} was set on the server's command line; repeat it with --set to keep it`);
-  }
-  return warnings;
+function commandLineWarnings(
+  place: Configured,
+  written: ReadonlyMap<string, string>,
+  settings: Readonly<Record<string, string>>,
+): string[] {
+  return givenOnCommandLine(place)
+    .filter(([name, value]) => !(name in settings) && written.get(name) !== value)
+    .map(([name]) => `warning: ${name} was set on the server's command line; repeat it with --set to keep it`);
 }
 
 /** Returns the entries that the file lacks. @throws CliError if they cannot be added */
@@ -248,7 +262,8 @@ export async function planAdoption(
   const current = await currentSettings(place);
   requirePort(flags, current);
   requireSocketDirectory(flags.set.unix_socket_directories ?? current.unix_socket_directories ?? "", pgdata);
-  const { settings, inherited, changes } = await planSettings(flags, place, current, bootstrap);
+  const written = await writtenValues(place, current);
+  const { settings, inherited, changes } = await planSettings(flags, place, current, written, bootstrap);
   const baseFiles = [configFileOf(place), join(pgdata, "postgresql.auto.conf")];
   for (const file of [...baseFiles, join(dirname(configFileOf(place)), "pg_replica.conf")])
     await requireWritableFile(file);
@@ -263,7 +278,7 @@ export async function planAdoption(
     socketDirectory: parseList(current.unix_socket_directories ?? "")[0] ?? "",
   };
   const remarks = bootstrap ? await checkAdvertisedRole(flags, isRunning, local) : [];
-  remarks.push(...(await commandLineWarnings(place, { ...settings, ...(inherited && { [listSetting]: "" }) })));
+  remarks.push(...commandLineWarnings(place, written, { ...settings, ...(inherited && { [listSetting]: "" }) }));
   // A standby has the roles of its primary.
   const role = bootstrap ? planReplicationRole(flags) : null;
   const secret = bootstrap ? describeSecret(flags) : null;

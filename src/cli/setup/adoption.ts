@@ -110,8 +110,10 @@ function requireReplaceable(setting: string, file: string): void {
  * @throws CliError if they would let strangers in
  */
 export async function describeChangedSettings(plan: Plan): Promise<string[]> {
-  const current: Record<string, string> = { data_checksums: readControlFile(plan.pgdata).dataChecksums ? "on" : "off" };
-  for (const name of checkedSettings) current[name] ??= await readOwnSetting({ ...plan, name });
+  const checksums = readControlFile(plan.pgdata).dataChecksums ? "on" : "off";
+  const read = async (name: string) =>
+    [name, name === "data_checksums" ? checksums : await readOwnSetting({ ...plan, name })] as const;
+  const current = Object.fromEntries(await Promise.all(checkedSettings.map(read)));
   const present = await readPresentSettings(plan);
   const lists = revocationSettings.filter((name) => present.get(name) && !(name in plan.set));
   const inherited = plan.role === "first" ? await findInheritedList(plan, plan.set) : null;

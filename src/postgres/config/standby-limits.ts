@@ -19,13 +19,10 @@ export interface Limit {
  * @throws ToolError
  */
 export async function lowLimits(options: Configured, among?: readonly string[]): Promise<Limit[]> {
-  const low: Limit[] = [];
-  for (const [name, recorded] of entries(readControlFile(options.pgdata).limits)) {
-    if (among?.includes(name) === false) continue;
-    const configured = Number(await readSetting({ ...options, name }));
-    if (configured < recorded) low.push({ name, configured, recorded });
-  }
-  return low;
+  const limits = entries(readControlFile(options.pgdata).limits)
+    .filter(([name]) => among?.includes(name) !== false)
+    .map(async ([name, recorded]) => ({ name, configured: Number(await readSetting({ ...options, name })), recorded }));
+  return (await Promise.all(limits)).filter(({ configured, recorded }) => configured < recorded);
 }
 
 /** The same for a running standby that has replayed a change of these settings. */
