@@ -8,19 +8,7 @@ import { parseBoolean } from "../../control/config/parameters.js";
 import { readStream, readTextSync } from "../../storage/limited-read.js";
 import { CliError, describeError, exitCodes } from "../errors.js";
 import type { Entry } from "./source.js";
-
-export const apiAccessSchema = v.object({
-  /** That of this machine's Patroni. */
-  url: v.string(),
-  /** As in "user:password". */
-  auth: v.optional(v.string()),
-  isInsecure: v.boolean(),
-  caFile: v.optional(v.string()),
-  certFile: v.optional(v.string()),
-  keyFile: v.optional(v.string()),
-  keyPassword: v.optional(v.string()),
-});
-export type ApiAccess = v.InferOutput<typeof apiAccessSchema>;
+import type { ApiAccess } from "./takeover.js";
 
 const memberSchema = v.object({
   name: v.string(),

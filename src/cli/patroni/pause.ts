@@ -1,7 +1,8 @@
 /** Makes sure that no Patroni will promote, demote or restart a server. */
 import { waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
-import { type ApiAccess, ask, patchConfig } from "./api.js";
+import { ask, patchConfig } from "./api.js";
+import type { ApiAccess } from "./takeover.js";
 
 export interface KnownMember {
   readonly name: string;

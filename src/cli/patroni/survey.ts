@@ -8,7 +8,7 @@ import { nodeConfig } from "../../control/state/config.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { CliError } from "../errors.js";
-import { type ApiAccess, apiAccessOf, ask, type Member } from "./api.js";
+import { apiAccessOf, ask, type Member } from "./api.js";
 import * as assess from "./assess.js";
 import { type Conversion, convertPatroni } from "./convert.js";
 import { inheritedVariables, readLocalConfig } from "./local-config.js";
@@ -16,7 +16,7 @@ import { readDynamicConfig, requireWriteAccess } from "./pause.js";
 import { environmentOf, type PatroniProcess, storeWatchers } from "./process.js";
 import { readServerFacts } from "./server-facts.js";
 import { type Entry, parseSource } from "./source.js";
-import { type Takeover, twoPrimariesHint } from "./takeover.js";
+import { type ApiAccess, type Takeover, twoPrimariesHint } from "./takeover.js";
 
 /** The node as Patroni runs it. */
 export interface PatroniPlace {

@@ -1,7 +1,19 @@
 /** What `setup --from-patroni` has learned of a Patroni node. It is saved, because Patroni cannot be asked once it has stopped. */
 import * as v from "valibot";
 import { documentSchema } from "../../control/state/config.js";
-import { apiAccessSchema } from "./api.js";
+
+const apiAccessSchema = v.object({
+  /** That of this machine's Patroni. */
+  url: v.string(),
+  /** As in "user:password". */
+  auth: v.optional(v.string()),
+  isInsecure: v.boolean(),
+  caFile: v.optional(v.string()),
+  certFile: v.optional(v.string()),
+  keyFile: v.optional(v.string()),
+  keyPassword: v.optional(v.string()),
+});
+export type ApiAccess = v.InferOutput<typeof apiAccessSchema>;
 
 const memberSchema = v.object({
   name: v.string(),
