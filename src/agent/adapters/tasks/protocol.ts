@@ -9,6 +9,8 @@ export interface TaskOptions {
   /** Aborts the task's own signal. The call settles when the task has ended. */
   readonly signal?: AbortSignal | undefined;
   readonly onProgress?: ((value: unknown) => void) | undefined;
+  /** For short tasks that come in a series, and that leave nothing running when they succeed. They may share a process. */
+  readonly isInSeries?: boolean;
 }
 
 /** @throws the task's error with its name, message and plain fields, or an AgentError if its process failed */
@@ -24,6 +26,8 @@ export interface TaskRequest {
   /** The directory of the server's programs, or "" on a node without a server. */
   readonly bindir: string;
   readonly stateDir: string;
+  /** If true, the process waits for another request after a result. */
+  readonly isInSeries: boolean;
 }
 
 export interface TaskMessage {
@@ -40,7 +44,10 @@ const errorClasses = [AgentError, CommandError];
 export function taskCaller(runner: TaskRunner, bindir: string, stateDir: string): RunTask {
   return async (name, input, options = {}): Promise<never> => {
     options.signal?.throwIfAborted();
-    const { type, value } = await runner({ name, input, bindir, stateDir }, options);
+    const { type, value } = await runner(
+      { name, input, bindir, stateDir, isInSeries: options.isInSeries === true },
+      options,
+    );
     if (type === "result") return value as never;
     const error = Object.assign(new Error(), value);
     const known = errorClasses.find((errorClass) => new errorClass("", "").name === error.name);

@@ -15,14 +15,19 @@ export function serveTask(table: Readonly<Record<string, Task>>): void {
   const wanted = new AbortController();
   const send = (message: TaskMessage, then?: () => void) => process.stdout.write(`${JSON.stringify(message)}\n`, then);
   process.stdout.on("error", () => undefined);
-  // The request is the only line.
+  let isBusy = false;
+  // Each request is one line.
   onLines(process.stdin, async (line) => {
+    isBusy = true;
     const request = JSON.parse(line) as TaskRequest;
     useLibpqOf(request.bindir);
     const progress = (value: unknown) => void send({ type: "progress", value });
-    send(await perform(table, request, { signal: wanted.signal, progress }), () => process.exit(0));
+    const outcome = await perform(table, request, { signal: wanted.signal, progress });
+    isBusy = !request.isInSeries || outcome.type !== "result" || wanted.signal.aborted;
+    send(outcome, isBusy ? () => process.exit(0) : undefined);
   });
   process.stdin.once("end", () => {
+    if (!isBusy) return void process.stdout.write("", () => process.exit(0));
     wanted.abort();
     setTimeout(() => process.exit(1), cleanupMs).unref();
   });

@@ -12,6 +12,9 @@ SELECT CASE WHEN current_setting('archive_mode') = 'off' OR current_setting('arc
        (extract(epoch FROM last_archived_time) * 1000)::float8 AS "archivedAtMs"
   FROM pg_stat_archiver`;
 
+/** For the tasks that `backup setup` causes one after another. */
+const inSeries = { isInSeries: true };
+
 export function createBackupAccess(
   config: () => AgentConfig,
   server: Pick<LocalServer, "inspect">,
@@ -28,15 +31,15 @@ export function createBackupAccess(
       const [row] = await server.inspect<{ command: string; archivedAtMs: number | null }>(archiverSql);
       return row ?? { command: "", archivedAtMs: null };
     },
-    check: (signal) => runTask("checkRepository", node(), { signal }),
+    check: (signal) => runTask("checkRepository", node(), { ...inSeries, signal }),
     sync: (request, signal, onRecorded) =>
-      runTask("syncRepository", { ...node(), ...request }, { signal, onProgress: onRecorded }),
+      runTask("syncRepository", { ...node(), ...request }, { ...inSeries, signal, onProgress: onRecorded }),
     backup: (request, run) => runTask("takeBackup", { ...node(), ...request }, following(run)),
     verify: (request, run) => runTask("verifyBackup", { ...node(), ...request }, following(run)),
     queries: {
-      inspect: () => runTask("inspectArchiving", node()),
-      probe: (probe) => runTask("probeRepository", { ...node(), ...probe }),
-      survey: (settings) => runTask("surveyRepository", { ...node(), settings }),
+      inspect: () => runTask("inspectArchiving", node(), inSeries),
+      probe: (probe) => runTask("probeRepository", { ...node(), ...probe }, inSeries),
+      survey: (settings) => runTask("surveyRepository", { ...node(), settings }, inSeries),
       list: () => runTask("listBackups", node()),
       archiveNow: () => runTask("archiveNow", node()),
     },

@@ -21,12 +21,16 @@ import type { Securer, SecuringStatus } from "../agent/store.js";
 import type { SecuredNode } from "../tasks/secured-settings.js";
 
 export class NodeSecurer implements Securer {
+  private readonly runTask: RunTask;
+
   constructor(
     private readonly agent: Pick<AgentHandle, "config" | "state" | "hasServer">,
     private readonly server: Pick<LocalServer, "sql" | "loginRoles" | "parser">,
     private readonly provisioning: Pick<Provisioning, "reload">,
-    private readonly runTask: RunTask,
-  ) {}
+    runTask: RunTask,
+  ) {
+    this.runTask = (name, input) => runTask(name, input, { isInSeries: true });
+  }
 
   get #node(): SecuredNode {
     const [config, state] = [this.agent.config(), this.agent.state()];

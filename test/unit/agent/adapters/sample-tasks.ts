@@ -4,6 +4,7 @@ import { CommandError } from "../../../../src/agent/errors.js";
 
 export const sampleTasks: Readonly<Record<string, Task>> = {
   echo: async (input) => input,
+  pid: async () => process.pid,
   refuse: () => Promise.reject(new CommandError("busy", "no", "Wait.")),
   wait: (_, { signal, progress }) => {
     progress("waiting");

@@ -9,6 +9,7 @@ import { inChildProcess } from "../../../../src/agent/adapters/tasks/child.js";
 import { type TaskOptions, type TaskRunner, taskCaller } from "../../../../src/agent/adapters/tasks/protocol.js";
 import { endAbandonedTasks } from "../../../../src/agent/adapters/tasks/serve.js";
 import { CommandError } from "../../../../src/agent/errors.js";
+import { waitFor } from "../../../harness/wait.js";
 
 /** Opens a program and deletes it, as a downgrade does to a running agent. */
 function removedProgram(text: string): number {
@@ -65,6 +66,34 @@ describe("a task whose program was removed", () => {
     await once(spawn("sh", ["-c", script]).stdout, "data");
     await run("echo");
     assert(existsSync(last));
+  });
+});
+
+describe("the tasks of a series", () => {
+  const run = caller(inChild);
+  const inSeries = { isInSeries: true };
+
+  test("share a process that no other task gets, and that ends by itself", async () => {
+    const pid = await run("pid", null, inSeries);
+    assert.equal(await run("pid", null, inSeries), pid);
+    assert.notEqual(await run("pid"), pid);
+    await waitFor("the process to end", () => !existsSync(`/proc/${pid}`));
+  });
+
+  test("run in different processes if they overlap", async () => {
+    await run("pid", null, inSeries);
+    const [first, second] = await Promise.all([run("pid", null, inSeries), run("pid", null, inSeries)]);
+    assert.notEqual(first, second);
+  });
+
+  test("get a new process after an error or a cancellation", async () => {
+    const first = await run("pid", null, inSeries);
+    await assert.rejects(run("refuse", null, inSeries), { code: "busy" });
+    const second = await run("pid", null, inSeries);
+    const controller = new AbortController();
+    const options = { ...inSeries, signal: controller.signal, onProgress: () => controller.abort() };
+    await assert.rejects(run("wait", null, options), { name: "AbortError" });
+    assert.equal(new Set([first, second, await run("pid", null, inSeries)]).size, 3);
   });
 });
 
