@@ -1,7 +1,19 @@
 /** What an operator would do without pg_replica. Each step ends when the standbys that it concerns are streaming. */
 import type { Machine } from "../../test/lab/machines.js";
 import { summarize } from "../lib/statistics.js";
-import { asPostgres, createRepository, home, linkPrograms, load, longestPause, type Nodes, type Place, pgdata, timed, withNodes } from "./machines.js";
+import {
+  asPostgres,
+  createRepository,
+  home,
+  linkPrograms,
+  load,
+  longestPause,
+  type Nodes,
+  type Place,
+  pgdata,
+  timed,
+  withNodes,
+} from "./machines.js";
 import { type Row, restarts, type Times } from "./rows.js";
 
 const pgCtl = (action: string) => `${asPostgres} pg_ctl -s -l ${home}/log ${action}`;
@@ -20,7 +32,8 @@ export function measureBare(place: Place, chosen: readonly Row[]): Promise<Parti
     const clone = `${asPostgres} pg_basebackup -h ${a.address} -D ${pgdata} -R -c fast`;
     const join = (machine: Machine) => timed(() => machine.run(`${clone}; ${pgCtl("start")}; ${untilStreaming()}`));
     const restart = (machine: Machine) => timed(() => machine.run(`${pgCtl("restart")}; ${untilStreaming()}`));
-    const restartAll = async () => (await timed(() => a.run(pgCtl("restart")))) + (await restart(b)) + (await restart(c));
+    const restartAll = async () =>
+      (await timed(() => a.run(pgCtl("restart")))) + (await restart(b)) + (await restart(c));
     return {
       join: summarize([await join(b), await join(c)]).median,
       restart: await restarts(() => restart(b)),

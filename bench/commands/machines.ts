@@ -35,7 +35,9 @@ export async function linkPrograms(nodes: Nodes): Promise<void> {
 
 /** Creates the databases, and starts a client that commits 100 times a second and reconnects when its server restarts. */
 export async function load(primary: Machine, { databases }: Place): Promise<void> {
-  await primary.sql("CREATE DATABASE d1; CREATE TABLE writes (at timestamptz DEFAULT now(), pid int DEFAULT pg_backend_pid())");
+  await primary.sql(
+    "CREATE DATABASE d1; CREATE TABLE writes (at timestamptz DEFAULT now(), pid int DEFAULT pg_backend_pid())",
+  );
   await primary.sql(
     "SELECT format('CREATE TABLE t%s AS SELECT 1 AS id', n) FROM generate_series(1, 100) n \\gexec",
     "d1",

@@ -9,7 +9,17 @@ import {
 } from "../../test/integration/setup/patroni-cluster.js";
 import { Machine, tokenIn } from "../../test/lab/machines.js";
 import { summarize } from "../lib/statistics.js";
-import { asPostgres, createRepository, home, linkPrograms, load, longestPause, type Place, timed, withNodes } from "./machines.js";
+import {
+  asPostgres,
+  createRepository,
+  home,
+  linkPrograms,
+  load,
+  longestPause,
+  type Place,
+  timed,
+  withNodes,
+} from "./machines.js";
 import { type Row, restarts, type Times } from "./rows.js";
 
 const cli = `${asPostgres} pg_replica`;
@@ -28,7 +38,9 @@ export function measureNewCluster(place: Place, chosen: readonly Row[]): Promise
     return {
       join: summarize([await join(b), await join(c)]).median,
       restart: await restarts(() => whenReady("restart b")),
-      ...(chosen.includes("backup") && { backup: await whenReady(`backup setup --repo ${await createRepository(a, place)}`) }),
+      ...(chosen.includes("backup") && {
+        backup: await whenReady(`backup setup --repo ${await createRepository(a, place)}`),
+      }),
     };
   });
 }

@@ -15,6 +15,8 @@ const memberSchema = v.object({
   role: v.string(),
   state: v.string(),
   api_url: v.string(),
+  host: v.optional(v.string()),
+  port: v.optional(v.number()),
   pending_restart: v.optional(v.boolean()),
   tags: v.optional(v.record(v.string(), v.unknown()), {}),
 });

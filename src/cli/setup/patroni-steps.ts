@@ -4,6 +4,7 @@ import { readClusterFacts } from "../../agent/adapters/provisioning/files.js";
 import { parseInheritedList } from "../../control/durability/inherited-list.js";
 import { type ConfigDocument, nodeConfig } from "../../control/state/config.js";
 import { withConnection } from "../../postgres/client/connection.js";
+import { withParameters } from "../../postgres/client/conninfo.js";
 import { installBeforeFirstStart } from "../../postgres/cluster-config/server-configuration.js";
 import { writtenSetting } from "../../postgres/config/settings.js";
 import { checkStartup } from "../../postgres/config/startup-check.js";
@@ -15,6 +16,7 @@ import { planAdoption } from "../node/adopt.js";
 import { listSetting, writeInheritedList } from "../node/adopt-sync.js";
 import { serverMajor, walSegmentBytes } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
+import { ask } from "../patroni/api.js";
 import { ownPatch, quorumPatch } from "../patroni/patches.js";
 import { giveUpHint, pausePatroni, vetoPromotions, whyNotPaused } from "../patroni/pause.js";
 import { querySuperuser } from "../patroni/server-facts.js";
@@ -30,6 +32,8 @@ export interface MoveStep {
   readonly takeover: Takeover;
   readonly timeoutMs: number;
 }
+
+const wakeMs = 2000;
 
 export async function performMoveStep(step: MoveStep, terminal: Terminal): Promise<void> {
   const { phase, plan, takeover, timeoutMs } = step;
@@ -127,9 +131,24 @@ async function adopt(plan: Plan, takeover: Takeover, terminal: Terminal): Promis
 
 async function completePrimary({ plan, takeover, timeoutMs }: MoveStep): Promise<void> {
   const agent = await findAgent({ pgdata: plan.pgdata });
-  await agent.call("configChange", { patch: takeover.document });
+  await Promise.all([wakeStandbys(takeover), agent.call("configChange", { patch: takeover.document })]);
   if (takeover.standIns.length > 0 && (await dataNodes(agent)).length === 1)
     await addStandIns(plan, takeover, timeoutMs);
+}
+
+/**
+ * Has Patroni's standbys reconnect now, because commits may be waiting for them. They found the primary down, and try
+ * again only after wal_retrieve_retry_interval or a reload. A standby that refuses this login therefore just comes later.
+ */
+async function wakeStandbys({ api, others, superuserDsn }: Takeover): Promise<void> {
+  const options = { application_name: "pg_replica setup", connectionTimeoutMillis: wakeMs, query_timeout: wakeMs };
+  const wake = async ({ name, url }: Takeover["self"]) => {
+    const { host, port } = (await ask(api, "/cluster", url)).members.find((member) => member.name === name) ?? {};
+    if (host === undefined) return;
+    const dsn = withParameters(superuserDsn, { host, port: String(port ?? 5432) });
+    await withConnection(dsn, options, (client) => client.query("SELECT pg_reload_conf()"));
+  };
+  await Promise.allSettled(others.map(wake));
 }
 
 /** Waits until the synchronous standbys are back, because a stand-in that reconnects first would confirm commits alone. */

@@ -145,9 +145,12 @@ withMachines("setup --from-patroni", () => {
     });
 
     test("the move interrupts the application once, and loses no row, change, tag or health check", async (t) => {
+      // Commits must not have to wait until the synchronous standby tries again by itself.
+      await b.sql("ALTER SYSTEM SET wal_retrieve_retry_interval = '1h'; SELECT pg_reload_conf()");
       const output = await a.run(`${withFile(page.block("--from-patroni"))} --yes`);
       assert.match(output, /run this on b, then c, then d\..*\n +pg_replica setup --from-patroni FILE --join pgr1/);
       await application.waitForCommits();
+      await b.sql("ALTER SYSTEM RESET wal_retrieve_retry_interval; SELECT pg_reload_conf()");
       await waitForSelection(ports.north, c);
       const join = `${withFile(page.block("--join TOKEN")).replace("TOKEN", tokenIn(output))} --yes`;
       assert.match(await c.run(join, refused), /the synchronous standby "b" must move before this node/);
