@@ -14,7 +14,6 @@ import { findAdoptedServer } from "./adoption.js";
 import { hasDatabase } from "./data-directory.js";
 import { debianClusters, isActive, isUnused } from "./debian.js";
 import type { SetupFlags } from "./flags.js";
-import { refuseFormerMember } from "./former-cluster.js";
 import { defaultAddress, defaultNodeId, requireOwnAddress, serverAccount } from "./host.js";
 import { nodeEnvironmentFile, type Plan, witnessDirectory, witnessEnvironmentFile } from "./layout.js";
 import { emptyHint, readLocalNode } from "./local-node.js";
@@ -132,7 +131,6 @@ async function planNode(flags: SetupFlags, token: TokenContents | null, saved: P
   if (!draft.adopt && !isResumed) requireNewDirectory(draft);
   const plan = draft.adopt ? await planAdoption(draft, flags) : { ...draft, debianCluster: displacedCluster(draft) };
   await requireFreePorts(plan, plan.patroni ? [plan.port, plan.patroni.httpPort] : []);
-  if (role === "first" || startsStandbyCluster) await refuseFormerMember(plan.raftPort);
   return plan;
 }
 

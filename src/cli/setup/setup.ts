@@ -32,6 +32,7 @@ import {
   updateNode,
 } from "./existing-node.js";
 import type { SetupFlags } from "./flags.js";
+import { refuseFormerMember } from "./former-cluster.js";
 import { serverAccount } from "./host.js";
 import { findIgnoredOptions } from "./ignored-options.js";
 import { readOwnCertificates, readToken } from "./inputs.js";
@@ -102,6 +103,15 @@ async function setUp(given: SetupFlags, terminal: Terminal): Promise<SetupResult
   const needsCredentials = saved === null || isCredentialChange(run, saved);
 
   if (plan.isCreated) return { ...(await repeatSetup(run)), ignored: await findIgnoredOptions(run) };
+  const foundsCluster = (plan.role === "first" || plan.role === "follower") && (saved === null || !isFinal(saved));
+  // Listening for former peers takes a fixed time, in which the other checks can run.
+  await Promise.all([foundsCluster && refuseFormerMember(plan.raftPort), showAndCheck(run, needsCredentials)]);
+  if (flags.dryRun === true) return finishDryRun(run, true);
+  return launch({ ...run, plan: await createNode(run, needsCredentials) }, true);
+}
+
+async function showAndCheck(run: Run, needsCredentials: boolean): Promise<void> {
+  const { flags, plan, restore, token, terminal } = run;
   terminal.print(await describePlan(plan, needsCredentials ? credentialSource(run) : "kept", run.service));
   if (plan.patroni) terminal.print(describeMove(plan.patroni, run.service.isUnit));
   if (plan.patroni?.isPaused === false) await runMoveStep(run, plan.patroni, "check");
@@ -109,8 +119,6 @@ async function setUp(given: SetupFlags, terminal: Terminal): Promise<SetupResult
   // A setting that the server rejects must not cost a token.
   if (flags.dryRun === true || (token !== null && flags.set !== undefined))
     await runAsServerUser({ kind: "check", plan, own: run.own, token: needsCredentials ? token : null });
-  if (flags.dryRun === true) return finishDryRun(run, true);
-  return launch({ ...run, plan: await createNode(run, needsCredentials) }, true);
 }
 
 async function repeatSetup(run: Run): Promise<SetupResult> {
