@@ -17,6 +17,7 @@ import { modeOf } from "../../../agent/runtime/mode.js";
 import type { Member } from "../../../control/state/member.js";
 import { checkPeerLogin } from "../../../postgres/client/peer-login.js";
 import type { LocalServer } from "../../../postgres/types.js";
+import { Queue } from "../../../storage/queue.js";
 import type { Securer, SecuringStatus } from "../agent/store.js";
 import type { SecuredNode } from "../tasks/secured-settings.js";
 
@@ -29,7 +30,9 @@ export class NodeSecurer implements Securer {
     private readonly provisioning: Pick<Provisioning, "reload">,
     runTask: RunTask,
   ) {
-    this.runTask = (name, input) => runTask(name, input, { isInSeries: true });
+    // A task that waits for its turn is done sooner than one that starts a second process.
+    const queue = new Queue();
+    this.runTask = (name, input) => queue.run(() => runTask(name, input, { isInSeries: true }));
   }
 
   get #node(): SecuredNode {
