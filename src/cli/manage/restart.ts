@@ -43,7 +43,10 @@ export async function runRestart(agent: AgentClient, options: RestartOptions, te
   const requestFor = (node: string) => ({ node, inPlace: node === plan.primary, timeoutMs });
   // The agent checks each step when it is requested. Check the whole plan first, so that it is not abandoned halfway.
   if (options.dryRun || options.rolling) {
-    for (const name of new Set(restarts)) await agent.call("previewRestart", requestFor(name));
+    const previews = [...new Set(restarts)].map((name) => agent.call("previewRestart", requestFor(name)));
+    // Report the first node's refusal, whichever arrives first.
+    await Promise.allSettled(previews);
+    for (const preview of previews) await preview;
   }
   if (switchover !== null) {
     await agent.call("preflight", { target: switchover.to });
