@@ -11,7 +11,9 @@ import { type TaskMessage, type TaskRequest, taskWord } from "./protocol.js";
 /** How long a canceled or abandoned task may take to clean up. */
 const cleanupMs = 10_000;
 
-export function serveTask(table: Readonly<Record<string, Task>>): void {
+type FindTask = (name: string) => Promise<Task | undefined>;
+
+export function serveTask(findTask: FindTask): void {
   const wanted = new AbortController();
   const send = (message: TaskMessage, then?: () => void) => process.stdout.write(`${JSON.stringify(message)}\n`, then);
   process.stdout.on("error", () => undefined);
@@ -22,7 +24,7 @@ export function serveTask(table: Readonly<Record<string, Task>>): void {
     const request = JSON.parse(line) as TaskRequest;
     useLibpqOf(request.bindir);
     const progress = (value: unknown) => void send({ type: "progress", value });
-    const outcome = await perform(table, request, { signal: wanted.signal, progress });
+    const outcome = await perform(findTask, request, { signal: wanted.signal, progress });
     isBusy = !request.isInSeries || outcome.type !== "result" || wanted.signal.aborted;
     send(outcome, isBusy ? () => process.exit(0) : undefined);
   });
@@ -35,12 +37,12 @@ export function serveTask(table: Readonly<Record<string, Task>>): void {
 
 /** Never rejects. */
 async function perform(
-  table: Readonly<Record<string, Task>>,
+  findTask: FindTask,
   { name, input, stateDir }: TaskRequest,
   context: TaskContext,
 ): Promise<TaskMessage> {
   try {
-    const task = table[name];
+    const task = await findTask(name);
     if (task === undefined) throw new Error(`task "${name}" does not exist`);
     await endAbandonedTasks(stateDir, context.signal);
     return { type: "result", value: await task(input as never, context) };

@@ -42,6 +42,8 @@ type CoreTasks = typeof tasks;
 /** Each feature adds its own. */
 export interface Tasks extends CoreTasks {}
 
-export async function loadTasks(): Promise<Readonly<Record<string, Task>>> {
-  return Object.assign({}, tasks, ...(await loadFeatureTasks()).map((feature) => feature.tasks));
+/** Loads the features' tasks only if it must, because that takes longer than most tasks. */
+export async function findTask(name: string): Promise<Task | undefined> {
+  const own: Readonly<Record<string, Task>> = tasks;
+  return own[name] ?? (await loadFeatureTasks()).find((feature) => name in feature.tasks)?.tasks[name];
 }

@@ -32,7 +32,7 @@ const inChild = inChildProcess(
     Promise.all([
       import("${import.meta.resolve("../../../../src/agent/adapters/tasks/serve.js")}"),
       import("${import.meta.resolve("./sample-tasks.js")}"),
-    ]).then(([{ serveTask }, { sampleTasks }]) => serveTask(sampleTasks));`),
+    ]).then(([{ serveTask }, { sampleTasks }]) => serveTask(async (name) => sampleTasks[name]));`),
 );
 
 describe("a task whose program was removed", () => {
