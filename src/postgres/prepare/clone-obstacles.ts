@@ -4,7 +4,7 @@ import { access, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { errorCode } from "../../storage/errors.js";
 import { readText } from "../../storage/limited-read.js";
-import { entries } from "../../storage/walk.js";
+import { entriesSync } from "../../storage/walk.js";
 
 export interface CloneObstacle {
   /** Relative to the data directory. */
@@ -52,8 +52,8 @@ const relationFile = /^(t\d+_)?\d+(_fsm|_vm|_init)?(\.\d+)?$/;
 /**
  * Lists up to `limit` entries, sorted by path. Must run as the server's user; the server may be running.
  *
- * Relation files are not checked individually, because the server created them and there can be millions. Only one
- * request is in the thread pool at a time, so a stalled disk does not exhaust the pool.
+ * Relation files are not checked individually, because the server created them and there can be millions. Reading
+ * their names blocks, which is several times as fast, so the agent calls this only through a task.
  */
 export async function findCloneObstacles(pgdata: string, limit = 20): Promise<CloneObstacle[]> {
   const found: CloneObstacle[] = [];
@@ -73,7 +73,7 @@ export async function findCloneObstacles(pgdata: string, limit = 20): Promise<Cl
   function scan(directory: string): Promise<void> {
     return attempt(directory, async (absolute) => {
       const holdsRelations = databaseDirectory.test(directory);
-      for await (const entry of await entries(absolute)) {
+      for (const entry of entriesSync(absolute)) {
         if (found.length >= limit) return;
         if (holdsRelations && relationFile.test(entry.name)) continue;
         const path = join(directory, entry.name);

@@ -63,7 +63,7 @@ export async function prepareAdoptedStart(pgdata: string, stateDir: string): Pro
   const path = join(stateDir, adoptionFile);
   if (!existsSync(path) || existsSync(join(stateDir, "meta"))) return false;
   const lsn = await cleanShutdownLsn(pgdata);
-  if (lsn === null || (await unloggedBytes(pgdata)) === 0) return false;
+  if (lsn === null || (await unloggedBytes(pgdata, { mayBlock: true })) === 0) return false;
   replaceFileDurably(path, lsn);
   await writeStartTicket(pgdata, stateDir);
   return true;

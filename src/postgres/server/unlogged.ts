@@ -1,9 +1,10 @@
 /** Measures unlogged tables and sequences by their files, which covers every database without connecting to any. */
+import type { Dirent } from "node:fs";
 import { open, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { isMissing } from "../../storage/durable-file.js";
 import { readText } from "../../storage/limited-read.js";
-import { entries } from "../../storage/walk.js";
+import { entries, entriesSync } from "../../storage/walk.js";
 
 /** The special space at the end of a sequence's only page: SEQ_MAGIC in the machine's byte order, padded to eight bytes. */
 const sequenceMagic = Buffer.from(Uint32Array.of(0x1717, 0).buffer);
@@ -11,27 +12,35 @@ const sequenceMagic = Buffer.from(Uint32Array.of(0x1717, 0).buffer);
 /**
  * Every sequence counts with its one page. Its file cannot show whether it has advanced, because only a shutdown is sure to
  * write unlogged buffers. The size of a table's file is always current.
+ * @param mayBlock for a stopped server, outside the agent. It reads the names several times as fast.
  */
-export async function unloggedBytes(pgdata: string): Promise<number> {
+export async function unloggedBytes(pgdata: string, { mayBlock = false } = {}): Promise<number> {
   let bytes = 0;
-  for await (const path of unloggedTables(pgdata)) bytes += await mainForkBytes(path);
+  for await (const path of unloggedTables(pgdata, mayBlock)) bytes += await mainForkBytes(path);
   return bytes;
 }
 
 export async function hasUnloggedTables(pgdata: string): Promise<boolean> {
-  for await (const _ of unloggedTables(pgdata)) return true;
+  for await (const _ of unloggedTables(pgdata, false)) return true;
   return false;
 }
 
 /** Yields the path of the main fork of each table and sequence. It reads only the names of all other files. */
-async function* unloggedTables(pgdata: string): AsyncGenerator<string> {
+async function* unloggedTables(pgdata: string, mayBlock: boolean): AsyncGenerator<string> {
   for (const directory of await databaseDirectories(pgdata)) {
-    for await (const { name } of await entries(directory).catch(orIfMissing([]))) {
-      // Only unlogged relations have an init fork.
-      if (name.endsWith("_init") && (await isTableOrSequence(join(directory, name)).catch(orIfMissing(false))))
-        yield join(directory, name.replace("_init", ""));
+    const candidates = mayBlock
+      ? entriesSync(directory).filter(isInitFork)
+      : await entries(directory).catch(orIfMissing([]));
+    for await (const entry of candidates) {
+      if (isInitFork(entry) && (await isTableOrSequence(join(directory, entry.name)).catch(orIfMissing(false))))
+        yield join(directory, entry.name.replace("_init", ""));
     }
   }
+}
+
+/** Only unlogged relations have an init fork. */
+function isInitFork({ name }: Dirent): boolean {
+  return name.endsWith("_init");
 }
 
 /** The init fork of a table is empty. That of an index has pages, as its main fork does even if the table has no rows. */
