@@ -3,8 +3,8 @@
 // @long
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { bindir } from "../../harness/installation.js";
 import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
@@ -92,8 +92,10 @@ withMachines("a pgBackRest repository host", () => {
       pg_replica_backup_ssh_key: readFileSync(`${shared}/key`, "utf8").trim(),
       pg_replica_backup_known_hosts: `[vault]:2222 ${readFileSync(`${shared}/key.pub`, "utf8")}`,
     };
+    // A machine has its own /tmp, which hides a source tree that is there.
+    cpSync("packaging/ansible/roles", `${shared}/roles`, { recursive: true });
     const tasks = [
-      { import_role: { name: resolve("packaging/ansible/roles/pg_replica"), tasks_from: "backup-ssh" } },
+      { import_role: { name: "pg_replica", tasks_from: "backup-ssh" } },
       { copy: { content: "{{ pg_replica_sftp_options | join(' ') }}", dest: "/run/options" } },
     ];
     writeFileSync(`${shared}/play.json`, JSON.stringify([{ hosts: "localhost", gather_facts: false, vars, tasks }]));
