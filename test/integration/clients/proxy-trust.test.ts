@@ -172,14 +172,18 @@ withMachines("a proxy's trust in its cluster", () => {
 
   test("a local user of the stopped node gets neither the key, nor a password, nor the proxy's members", async () => {
     const saved = await web.run(`cat ${directory}/follow.json`);
+    // A controller that finds the port closed in between would keep PgBouncer from the impostor altogether.
+    await web.run("pkill -STOP -f '[p]roxy follow'");
     await node.crash();
     await node.run(`cat > /tmp/impostor.cjs <<'END'${impostor(node.address)}\nEND
       runuser -u nobody -- openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=db1 \
         -addext subjectAltName=DNS:db1,IP:${node.address},IP:127.0.0.1 -keyout /tmp/key -out /tmp/crt
       runuser -u nobody -- node /tmp/impostor.cjs &> /tmp/impostor.log &`);
-    await node.waitForCommand("cat /tmp/heard", /HTTP connection 10/);
+    await node.waitForCommand("ss -Hltn", /:5432 /);
     await web.run(`${psql(pooledUrl)} &> /dev/null &`);
     await web.waitForCommand("cat /var/log/pg_replica-proxy.log", /certificate verify failed/);
+    await web.run("pkill -CONT -f '[p]roxy follow'");
+    await node.waitForCommand("cat /tmp/heard", /HTTP connection 10/);
     assert.match(await web.run(psql(url), { status: 2 }), /certificate verify failed|timeout expired|no primary/);
     assert.match(await web.run("pg_replica doctor", { status: 2 }), /has not proved that it is a member/);
     assert.doesNotMatch(await node.run("cat /tmp/heard"), /Bearer|[0-9a-f]{64}|secret/);
