@@ -48,5 +48,9 @@ ${table(figureTable(result))}
 
 "All nodes back" is the median time from the fault until both standbys stream.${wal.length === 0 ? "" : ` "Long after a checkpoint" means at least ${Math.min(...wal)} MB of WAL.`}
 
+In a switchover, about a third of the outage passes while PostgreSQL ends the clients' backends. pg_replica's new primary then waits until a standby
+has followed it, whereas Patroni's acknowledges its first commits alone. A lost host is replaced only after the lease and
+[\`failover_delay\`](failure-modes.md#short-disturbances), which together take 7 s. A former primary that has unsent WAL is started, stopped, rewound and started again.
+
 ${describeRun(kept)}`;
 }

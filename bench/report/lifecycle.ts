@@ -45,7 +45,7 @@ export function restoresSection(kept: Kept<LifecycleResult>): string {
   return `## Restores
 
 Three restores of three nodes in a row, with a failover between them. The time until the first write is compared with pgBackRest's own
-restore and recovery.
+restore and recovery. The rest goes to planning, checking, and stopping and starting the nodes.
 
 ${table([["Size", "Restore", "First write", "pgBackRest alone", "Wrong rows"], ...rows])}
 
