@@ -250,13 +250,15 @@ withMachines("setup --from-patroni", () => {
       for (const step of ["waiting for node", "completing the move"]) await b.run(killedAt(join, step));
       await b.run(join);
 
-      // Once the leader key has expired, an operator tries to promote the remaining standby.
-      await c.waitForCommand(`! ${patronictl} list | grep Leader`);
+      // Until a moved member's key expires, patronictl may send its requests there, and exits with 0 if they are refused.
+      await c.waitForCommand(`${patronictl} list -f tsv`, /^.*\nshop\tc\t.*$/);
+      // An operator tries to promote the remaining standby.
       await c.run(`${patronictl} failover --candidate c --force > /dev/null 2>&1 < /dev/null &`);
       await c.waitForCommand("grep 'pre_promote script .* exited with 1' /var/log/patroni.log");
       await c.waitForCommand(`! ${patronictl} list | grep Leader`);
       // A resumed Patroni has no leader to follow. The standby can move nevertheless.
       await c.run(`${patronictl} resume --wait`);
+      assert.doesNotMatch(await c.run(`${patronictl} show-config`), /pause/);
       await c.waitForRows("SELECT count(*) FROM pg_stat_wal_receiver", "0");
       assert.equal(await c.sql("SELECT pg_is_in_recovery()"), "t");
 
