@@ -65,10 +65,12 @@ export async function surveyPatroni({ pid, file }: PatroniProcess): Promise<Surv
   const others = listed.map((member, at) => ({ ...member, nodeId: nodeIds[at + 1] ?? "" }));
   const place = placeOf(conversion.options.get(own.nodeId) ?? [], readlinkSync(`/proc/${pid}/cwd`));
   const { quorum: _, ...document } = conversion.document;
-  const known = ({ name, nodeId, api_url, role }: assess.NamedMember) => ({
+  const known = ({ name, nodeId, api_url, host, port, role }: assess.NamedMember) => ({
     name,
     nodeId,
     url: api_url,
+    host,
+    port,
     isPrimary: role === "leader",
   });
   const report = describeNode(conversion, local);

@@ -19,6 +19,9 @@ const memberSchema = v.object({
   name: v.string(),
   nodeId: v.string(),
   url: v.string(),
+  /** The server's address, as this machine's Patroni has read it from the DCS. */
+  host: v.optional(v.string()),
+  port: v.optional(v.number()),
   isPrimary: v.boolean(),
 });
 

@@ -16,7 +16,6 @@ import { planAdoption } from "../node/adopt.js";
 import { listSetting, writeInheritedList } from "../node/adopt-sync.js";
 import { serverMajor, walSegmentBytes } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
-import { ask } from "../patroni/api.js";
 import { ownPatch, quorumPatch } from "../patroni/patches.js";
 import { giveUpHint, pausePatroni, vetoPromotions, whyNotPaused } from "../patroni/pause.js";
 import { querySuperuser } from "../patroni/server-facts.js";
@@ -140,12 +139,11 @@ async function completePrimary({ plan, takeover, timeoutMs }: MoveStep): Promise
  * Has Patroni's standbys reconnect now, because commits may be waiting for them. They found the primary down, and try
  * again only after wal_retrieve_retry_interval or a reload. A standby that refuses this login therefore just comes later.
  */
-async function wakeStandbys({ api, others, superuserDsn }: Takeover): Promise<void> {
+async function wakeStandbys({ others, superuserDsn }: Takeover): Promise<void> {
   const options = { application_name: "pg_replica setup", connectionTimeoutMillis: wakeMs, query_timeout: wakeMs };
-  const wake = async ({ name, url }: Takeover["self"]) => {
-    const { host, port } = (await ask(api, "/cluster", url)).members.find((member) => member.name === name) ?? {};
+  const wake = async ({ host, port = 5432 }: Takeover["self"]) => {
     if (host === undefined) return;
-    const dsn = withParameters(superuserDsn, { host, port: String(port ?? 5432) });
+    const dsn = withParameters(superuserDsn, { host, port: String(port) });
     await withConnection(dsn, options, (client) => client.query("SELECT pg_reload_conf()"));
   };
   await Promise.allSettled(others.map(wake));
