@@ -148,8 +148,7 @@ export class ClusterWriter {
       this.problems.set(server.name, describeError(error));
     } finally {
       // An unresponsive server would not complete a graceful disconnect either.
-      const stream = (client as unknown as { connection: { stream: { destroy(): void } } }).connection.stream;
-      stream.destroy();
+      client.connection.stream.destroy();
     }
   }
 
@@ -194,13 +193,17 @@ export async function prepareTable(config: pg.ClientConfig, table: string): Prom
 
 /** Runs `use` on a temporary connection. */
 export async function withClient<T>(config: pg.ClientConfig, use: (client: pg.Client) => Promise<T>): Promise<T> {
-  const client = new pg.Client({ connectionTimeoutMillis: 5000, query_timeout: 30_000, ...config });
+  const { connectionTimeoutMillis = 5000 } = config;
+  const client = new pg.Client({ query_timeout: 30_000, ...config, connectionTimeoutMillis });
   // A broken connection fails its query. Without a listener, it would also crash the process.
   client.on("error", () => {});
   await client.connect();
   try {
     return await use(client);
   } finally {
+    // A host that fails after it has acknowledged the goodbye never closes its side, and TCP would wait for ever.
+    const limit = setTimeout(() => client.connection.stream.destroy(), connectionTimeoutMillis);
     await client.end().catch(() => {});
+    clearTimeout(limit);
   }
 }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { createServer, type Server, type Socket } from "node:net";
 import { after, test } from "node:test";
-import { ClusterWriter } from "../../../../src/cli/demo/cluster-writer.js";
+import { ClusterWriter, withClient } from "../../../../src/cli/demo/cluster-writer.js";
 import { waitFor } from "../../../harness/wait.js";
 
 const sockets = new Set<Socket>();
@@ -14,7 +14,7 @@ after(() => {
 });
 
 async function listen(name: string, onConnection: (socket: Socket) => void) {
-  const server = createServer((socket) => {
+  const server = createServer({ allowHalfOpen: true }, (socket) => {
     sockets.add(socket);
     socket.on("error", () => {});
     socket.on("data", () => {});
@@ -48,4 +48,10 @@ test("a silent server is tried once and then probed in the background until it r
   } finally {
     await writer.stop();
   }
+});
+
+test("a temporary connection ends although the server never closes its side", { timeout: 30_000 }, async () => {
+  const authenticatedAndReady = "R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I";
+  const { config } = await listen("lost", (socket) => socket.once("data", () => socket.write(authenticatedAndReady)));
+  assert.equal(await withClient({ ...config, connectionTimeoutMillis: 2000 }, async () => "used"), "used");
 });
