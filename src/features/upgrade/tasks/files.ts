@@ -3,6 +3,7 @@ import { readdirSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
+import { inJobs } from "./jobs.js";
 
 export interface Tree {
   /** Relative paths, each after its parent. */
@@ -39,12 +40,8 @@ export async function* unhurried<T>(items: Iterable<T>): AsyncGenerator<T> {
 const concurrency = 16;
 
 export async function syncAll(paths: readonly string[]): Promise<void> {
-  const queue = paths.values();
-  const drain = async () => {
-    for (const path of queue) {
-      const file = await open(path, "r");
-      await file.sync().finally(() => file.close());
-    }
-  };
-  await Promise.all(Array.from({ length: concurrency }, drain));
+  await inJobs(paths, concurrency, async (path) => {
+    const file = await open(path, "r");
+    await file.sync().finally(() => file.close());
+  });
 }

@@ -10,6 +10,7 @@ import { promisify } from "node:util";
 import { brotliCompress, brotliDecompress, constants } from "node:zlib";
 import * as v from "valibot";
 import { UpgradeError } from "./errors.js";
+import { inJobs } from "./jobs.js";
 import { type Manifest, manifestSchema } from "./manifest.js";
 
 const partBytes = 4 * 1024 * 1024;
@@ -60,17 +61,13 @@ export async function writeParcel(
 ): Promise<void> {
   mkdirSync(directory, { mode: 0o700 });
   const header = Buffer.from(JSON.stringify(manifest));
-  const parts = cut(header, pgdata, manifest);
   const digests: string[] = [];
-  const drain = async () => {
-    for (const part of parts) {
-      const number = digests.push("");
-      const packed = await promisify(brotliCompress)(part, fastest);
-      digests[number - 1] = digestOf(packed);
-      await writeFile(join(directory, String(number)), packed);
-    }
-  };
-  await Promise.all(Array.from({ length: window }, drain));
+  await inJobs(cut(header, pgdata, manifest), window, async (part) => {
+    const number = digests.push("");
+    const packed = await promisify(brotliCompress)(part, fastest);
+    digests[number - 1] = digestOf(packed);
+    await writeFile(join(directory, String(number)), packed);
+  });
   const index: v.InferOutput<typeof indexSchema> = {
     format: 1,
     systemIdentifier,

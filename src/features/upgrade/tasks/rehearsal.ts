@@ -15,6 +15,7 @@ import { Queue } from "../../../storage/queue.js";
 import { convertPrimary, failureLog } from "./convert.js";
 import { UpgradeError } from "./errors.js";
 import { listTree, unhurried } from "./files.js";
+import { inJobs } from "./jobs.js";
 import type { LiveServer } from "./live-server.js";
 import { parallelJobs } from "./pg-upgrade.js";
 import { type Cluster, createCluster, type Origin, tryStart, withScratchServer } from "./scratch-cluster.js";
@@ -167,19 +168,6 @@ async function copySchema(
     // The other restores log in to template1, so it cannot be replaced beside them.
     if (databases.includes("template1")) await copyDatabase("template1", 0);
     const others = databases.filter((database) => database !== "template1");
-    await inJobs(others, copyDatabase);
+    await inJobs(others, parallelJobs, copyDatabase);
   });
-}
-
-/** After a failure, this begins no further database, and waits for those that have begun. */
-async function inJobs(databases: readonly string[], work: (database: string, job: number) => Promise<void>) {
-  const queue = databases.values();
-  const errors: unknown[] = [];
-  const drain = async (job: number) => {
-    for (const database of queue) {
-      if (errors.length === 0) await work(database, job).catch((error: unknown) => errors.push(error));
-    }
-  };
-  await Promise.all(Array.from({ length: parallelJobs }, (_, job) => drain(job)));
-  if (errors.length > 0) throw errors[0];
 }
