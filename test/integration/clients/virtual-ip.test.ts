@@ -92,6 +92,27 @@ function declare(): void {
     }
   });
 
+  scenario("a client that awaits an answer sees its session end after the address is given up", async (cluster) => {
+    const { primary } = await standing(cluster);
+    // The agent would restore its own address.
+    const host = "10.77.0.102";
+    const hook = `/usr/local/sbin/vip ${host}/24 eth0`;
+    const shown = () => on(primary, "ip", "-o", "address", "show", "to", host).stdout;
+    assert.equal(on(primary, "sh", "-ec", `${hook} primary; ${hook} fenced; ${hook} primary`).stderr, "");
+    assert.match(shown(), /valid_lft forever/);
+    await withClient({ ...serverConfig(cluster, cluster.node(primary)), host }, async (client) => {
+      const [{ pid }] = (await client.query("SELECT pg_backend_pid() AS pid")).rows;
+      const ended = assert.rejects(client.query("SELECT pg_sleep(600)"), { code: "57P01" });
+      const isWaiting = `SELECT FROM pg_stat_activity WHERE pid = ${pid} AND wait_event = 'PgSleep'`;
+      await waitFor("the statement to begin", async () => (await ask(cluster, primary, isWaiting)).length > 0);
+      const giveUp = `${hook} fenced; kill ${pid}; ${hook} standby; ip route show table local`;
+      const { status, stdout } = on(primary, "sh", "-ec", giveUp);
+      assert.deepEqual([status, stdout.includes(`local ${host} `)], [0, false]);
+      await ended;
+    });
+    await waitFor("the address to expire", () => shown() === "", 60_000, 200);
+  });
+
   scenario("an address that a late call adds to a former primary is removed again", async (cluster) => {
     const { primary } = await standing(cluster);
     const [next = ""] = names(cluster).filter((name) => name !== primary);
