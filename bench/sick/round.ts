@@ -1,6 +1,7 @@
 /** One round: start the application, cause a fault, wait for its writes, repair everything, and count its commits. */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
+import pRetry from "p-retry";
 import { waitUntil } from "../../src/cli/client/wait-until.js";
 import { describeError } from "../../src/control/errors.js";
 import { nodeNamed } from "../lib/trio.js";
@@ -52,11 +53,18 @@ export async function runRound(
   for (const { device } of system.volumes.all) device.repair();
   await bringBack?.();
   await Promise.all([application.stop(), ...commands]);
-  const last = nodeNamed(system, (await system.steady()).name);
+  // Patroni can look steady while a failover that the disks have held up is still to come.
+  const { last, lost } = await pRetry(
+    async () => {
+      const node = nodeNamed(system, (await system.steady()).name);
+      return { last: node, lost: await application.countLost(node) };
+    },
+    { retries: 2 },
+  );
   return {
     ms: Math.round(commit === undefined ? waitMs : commit.ackedMs - sinceMs),
     hasWritten: commit !== undefined,
     hasMoved: last !== primary || application.firstCommit([first, second], beganMs) !== undefined,
-    lost: await application.countLost(last),
+    lost,
   };
 }
