@@ -74,3 +74,26 @@ test("a crashed primary's files show that nothing was lost only if they are not 
   for (const loss of [lossAt("0/280"), lossAt("0/200", heard({ 1: committed(token, "0/400") }))])
     assert.deepEqual([loss?.transactions, loss?.exact], [null, false]);
 });
+
+test("a promotion is marked as risking commits only if the operator's acceptance of loss made a difference", () => {
+  const risks = (
+    cluster: ReturnType<typeof steadyCluster>,
+    reporting: number[],
+    { allowDataLoss = true, protocol = 6, hasAll = false } = {},
+  ) => {
+    const token = cluster.begin();
+    cluster.apply({ type: "amendRecruit", token, target: null, allowDataLoss, text: "" });
+    cluster.state = { ...cluster.state, protocol };
+    const given = Object.fromEntries(reporting.map((id) => [id, at(cluster.first, "0/200")]));
+    const gossip = heard(hasAll ? { 1: crashed(cluster.first, "0/200") } : {});
+    const { mayLoseCommits = false, text } = promotion(cluster, given, { ...late, ...leaseEnded, gossip });
+    assert.equal(/subscriptions/.test(text), mayLoseCommits, text);
+    return mayLoseCommits;
+  };
+  assert.equal(risks(quorumCluster(), [2]), true);
+  assert.equal(risks(quorumCluster(), [2, 3]), false, "every node that may have confirmed a commit has reported");
+  assert.equal(risks(quorumCluster(), [2], { protocol: 5 }), false, "a member of 0.9.0 could not decode the mark");
+  assert.equal(risks(steadyCluster(), [2, 3]), true);
+  assert.equal(risks(steadyCluster(), [2, 3], { hasAll: true }), false);
+  assert.equal(risks(steadyCluster(), [2, 3], { allowDataLoss: false }), false);
+});
