@@ -1,5 +1,5 @@
 // Module hooks of a worker. They instrument the guards, and replace node:test with the collector.
-import type { LoadHook, ResolveHook } from "node:module";
+import type { LoadHookSync, ResolveHookSync } from "node:module";
 import { instrument } from "./instrument.js";
 import { builtUrl } from "./mutants.js";
 import { guardFiles } from "./scope.js";
@@ -8,11 +8,11 @@ const collector = new URL("./collector.js", import.meta.url).href;
 const probes = new URL("./probes.js", import.meta.url).href;
 const guardUrls = guardFiles.map((file) => builtUrl(file).href);
 
-export const resolve: ResolveHook = (specifier, context, next) =>
+export const resolve: ResolveHookSync = (specifier, context, next) =>
   next(specifier === "node:test" && context.parentURL !== collector ? collector : specifier, context);
 
-export const load: LoadHook = async (url, context, next) => {
-  const loaded = await next(url, context);
+export const load: LoadHookSync = (url, context, next) => {
+  const loaded = next(url, context);
   const index = guardUrls.indexOf(url);
   if (index < 0) return loaded;
   const { code } = instrument(String(loaded.source), "$probe");

@@ -1,6 +1,7 @@
 // A process that runs single tests on request, with or without a mutant.
-import { register } from "node:module";
+import { registerHooks } from "node:module";
 import { type CollectedTest, cleanUp, collect } from "./collector.js";
+import { load, resolve } from "./hooks.js";
 import { builtUrl } from "./mutants.js";
 import { activate, reached } from "./probes.js";
 
@@ -38,7 +39,7 @@ async function answer(request: Request): Promise<readonly string[] | Run> {
   return { error, ms: Date.now() - startedMs, reached: ids };
 }
 
-register("./hooks.js", import.meta.url);
+registerHooks({ load, resolve });
 // A failed test can leave work behind. Its errors must not count against the next mutant.
 process.on("uncaughtException", () => {});
 process.on("unhandledRejection", () => {});
