@@ -15,7 +15,7 @@ export function modesSection(kept: Kept<ModesResult>): string {
 
 The throughput of TPC-B in quorum mode, relative to asynchronous mode on the same three nodes. The parentheses hold the transactions per
 second in each mode. Every figure is the median of ${pairs} alternating runs of ${seconds} s, at scale ${scale} with \`fsync\` on. The delay is added between
-the nodes only, so the clients are next to the primary, where the ratio is lowest.
+the nodes only, so the clients are next to the primary, where the ratio is lowest. The nodes share a disk whose speed varies, so a ratio can be off by 0.1 or more.
 
 ${table([["Round trip", ...counts.map((count) => `${count} ${count === 1 ? "client" : "clients"}`)], ...lines])}
 

@@ -106,7 +106,7 @@ const intro = `# Performance
 
 This page reports failover times, overhead and footprint, each with the command that measured it. All nodes and clients share one
 machine, so compare each figure with its baseline. [Benchmarking](../contributing/benchmarking.md) describes the methods, and further
-benchmarks that you can run on your own hardware. In figures of a release before 0.10.0, default settings mean asynchronous mode.`;
+benchmarks that you can run on your own hardware.`;
 
 const again = `## Repeating the measurements
 

@@ -115,7 +115,9 @@ function judgeTime(own: readonly Round[], system: SystemName, row: Row, withoutL
   if (row === "host") return { text: "a failover", isMet: true };
   const limitMs = fixedLimitMs(system, row) ?? (withoutLag.length > 0 ? median(withoutLag) + lagAllowanceMs : null);
   if (limitMs === null) return { text: 'needs the row "host"', isMet: null };
-  return { text: `within ${seconds(limitMs)}`, isMet: own.every(({ ms }) => ms <= limitMs) };
+  const excessMs = Math.max(...own.map(({ ms }) => ms)) - limitMs;
+  const excess = excessMs > 0 ? `, exceeded by ${excessMs} ms` : "";
+  return { text: `within ${seconds(limitMs)}${excess}`, isMet: excessMs <= 0 };
 }
 
 /** A line for each row and a column for each system, with a heading. */
