@@ -1,7 +1,8 @@
 // The virtual IP hook, installed with the manual's commands. It changes addresses through the real sudo, so all of this runs in the lab.
 import assert from "node:assert/strict";
 import { execFileSync, spawn, spawnSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -111,6 +112,36 @@ function declare(): void {
       await ended;
     });
     await waitFor("the address to expire", () => shown() === "", 60_000, 200);
+  });
+
+  scenario("the first address of a subnet goes at once, and the host keeps its own", async (cluster) => {
+    const { primary } = await standing(cluster);
+    const hook = "/usr/local/sbin/vip 10.78.0.100/24 eth0";
+    const script = `for device in all eth0; do echo 0 >/proc/sys/net/ipv4/conf/$device/promote_secondaries; done
+      ${hook} primary; ip address add 10.78.0.1/24 dev eth0; ${hook} fenced; ip -o address show to 10.78.0.0/24`;
+    const { stdout, stderr } = on(primary, "sh", "-ec", script);
+    assert.deepEqual([stdout.match(/(?<=inet )[\d.]+/g), stderr], [["10.78.0.1"], ""]);
+  });
+
+  scenario("an address without a prefix is given up too", async (cluster) => {
+    const { primary } = await standing(cluster);
+    const host = "10.77.0.103";
+    const shown = () => on(primary, "ip", "-o", "address", "show", "to", host).stdout;
+    assert.equal(on(primary, "/usr/local/sbin/vip", host, "eth0", "primary").stderr, "");
+    assert.notEqual(shown(), "");
+    assert.equal(on(primary, "/usr/local/sbin/vip", host, "eth0", "standby").stderr, "");
+    await waitFor("the address to expire", () => shown() === "", 60_000, 200);
+  });
+
+  scenario("a hung arping does not hold the hook, and no announcement follows a demotion", async (cluster) => {
+    const { primary } = await standing(cluster);
+    const hook = "/usr/local/sbin/vip 10.77.0.104/24 eth0";
+    const mocks = mkdtempSync(join(cluster.directory, "mocks-"));
+    const mock = `#!/bin/sh\necho called >>${mocks}/calls; ${hook} fenced; exec sleep 600\n`;
+    writeFileSync(join(mocks, "arping"), mock, { mode: 0o755 });
+    assert.equal(on(primary, "sh", "-ec", `PATH=${mocks}:$PATH timeout 60 ${hook} primary`).status, 0);
+    await waitForHook(primary);
+    assert.equal(readFileSync(join(mocks, "calls"), "utf8"), "called\n");
   });
 
   scenario("an address that a late call adds to a former primary is removed again", async (cluster) => {
