@@ -75,7 +75,10 @@ export const adoption: readonly Scenario[] = [
 /** Adds a node, and waits until it votes. */
 async function add(script: Script, kind: Member["kind"]): Promise<number> {
   const id = script.state.nextNodeId;
-  const primary = await script.until("a primary", () => script.cluster.writable);
+  const primary = await script.until("a primary whose agent runs", () => {
+    const { writable, processes } = script.cluster;
+    return writable && processes[writable.id]?.agent.components && writable;
+  });
   script.agent(primary.id).reserveId(newMember(id, kind));
   await script.until(`node ${id} to vote`, () =>
     script.cluster.processes[id]?.agent.components?.driver.status().config.voters.includes(id),

@@ -36,7 +36,18 @@ const chosen: Scenario = {
   },
 };
 
-export const modes: readonly Scenario[] = [neverChosen, chosen];
+const modeOfNewCluster: Scenario = {
+  name: "mode-of-new-cluster",
+  text: "A new cluster has quorum mode before a node can have cloned its primary, because a silent member would hold up the change.",
+  nodes: 1,
+  knobs: { quorum: true },
+  async run(script) {
+    await script.until("the first primary", () => script.state.phase.kind === "steady");
+    await script.until("quorum mode", () => script.state.durability.mode === "quorum", 100);
+  },
+};
+
+export const modes: readonly Scenario[] = [modeOfNewCluster, neverChosen, chosen];
 
 async function restartWithDefault(script: Script, id: number): Promise<void> {
   await script.steady();

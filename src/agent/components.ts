@@ -584,6 +584,7 @@ export class Components {
     this.peers.connect([]);
     this.lease.stateChanged();
     if (this.state().clusterId === "" && !modeOf(this.config()).votesOnly) this.members.keepRecord();
+    if (this.#agent.hasServer) this.members.keepFirstMode();
     this.features.stateChanged();
     this.connectionHold.stateChanged();
     this.slots.maintainIfPromoted();

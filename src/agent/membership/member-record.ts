@@ -124,6 +124,15 @@ export class MemberKeeper {
   }
 
   /**
+   * Proposes quorum mode as soon as a new cluster has its primary. If that waited for the periodic round, a node could join first,
+   * and the cluster would stay asynchronous until that node had reported the same setting.
+   */
+  keepFirstMode(): void {
+    const { version, isChosen } = this.#options.driver.state.durability;
+    if (version === 0 && !isChosen && this.#options.config().synchronous === "quorum") this.keepSettings();
+  }
+
+  /**
    * Gives an adopted cluster the quorum rules that its list of synchronous standbys implied. PostgreSQL never lets such a primary
    * commit alone. Another change of the configuration can come first, but rules that an operator has removed must not return.
    */
