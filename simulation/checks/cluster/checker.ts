@@ -387,12 +387,14 @@ export class Checker implements ClusterObserver {
       throw new Violation("no-pledge", `node ${node} was chosen without a pledge for ${key}`);
     }
     const promised = this.#promised;
-    if (promised === null || server === undefined || durability.inForce === null || phase.allowDataLoss) return;
+    if (promised === null || server === undefined || durability.inForce === null) return;
     // The node may have lost WAL since it reported. It must not open then.
     const end = this.#walLoss.loserOf(promised) === server ? fromLsn(lsn) : server.flushed;
     if (holds(server.branch, end, promised.branch, promised.at)) return;
     const hasReported = (id: NodeId) => tokensEqual(this.#pledged.get(id) ?? null, token);
     this.#walLoss.chosenWithout(promised, command, before, hasReported);
+    // The check of subscriptions needs that verdict after an accepted loss too.
+    if (phase.allowDataLoss) return;
     if (hasReported(node) && !this.#walLoss.isExcused(promised)) this.#lost(server, promised);
   }
 
