@@ -108,8 +108,8 @@ export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
   // Sites bring quorum rules of their own. The models of swaps and rotations have no adopted node.
   const { quorum, rotates } = clusterKnobs;
   const mayInherit = given === undefined && quorum && sites === null && swaps === null && !rotates;
-  const inheritedAcks = mayInherit ? drawInheritedAcks(seed, knobs.nodes - clusterKnobs.witnesses - 1) : 0;
-  if (inheritedAcks === 0) return { knobs, clusterKnobs };
+  const inheritedAcks = mayInherit ? drawInheritedAcks(seed, knobs.initialVoters - clusterKnobs.witnesses - 1) : 0;
+  if (inheritedAcks <= 0) return { knobs, clusterKnobs };
   return { knobs, clusterKnobs: { ...clusterKnobs, ...underQuorumRules, adoptsFirstNode: true, inheritedAcks } };
 }
 
