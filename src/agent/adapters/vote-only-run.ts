@@ -88,6 +88,10 @@ async function endUnlessNeeded(agent: Agent, onBusy: () => void): Promise<void> 
     // `prepare` begins the re-clone when this agent has exited.
     if (components.serverStatus.rejoining) return false;
     if (agent.isMissed || components.reconciler.isRecloneAsked) return true;
+    // A busy or distant cluster may take longer than the first gossip to tell of a restore or upgrade that this node has missed.
+    if (components.gossipTable.isNew && !components.readBarrier.caughtUp) return true;
+    // The start blocker ends this agent once it has written the hold, for which `prepare` looks next.
+    if (components.startBlocker.isOutdated) return true;
     const view = agent.view();
     return (hasBackups && !healthyPrimary(view)) || (keepsFailing && leadingMember(view) !== undefined);
   };
