@@ -60,11 +60,13 @@ async function startProxy(context: TestContext, admit: readonly string[] = []) {
       child.kill("SIGTERM");
       await exited;
     };
-    const isListening = () => {
-      const socket = connect(`${directory}/worker`);
-      return once(socket, "connect").then(() => socket.destroy().destroyed);
+    // The sockets listen before the master handles signals. A SIGTERM at that time would leave its worker behind.
+    const hasStarted = async () => {
+      const { pid } = await new HaproxyConsole(directory).worker();
+      const processes = await text(connect(haproxyPaths(directory).master).end("show proc\n"));
+      return new RegExp(`^${child.pid} +master.*^${pid} +worker`, "ms").test(processes) || processes;
     };
-    await waitFor("HAProxy to start", isListening);
+    await waitFor("HAProxy to start", hasStarted);
   };
   context.after(async () => {
     await stop();
