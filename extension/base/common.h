@@ -17,7 +17,7 @@
 #error "this release of pg_replica supports PostgreSQL 13 to 19; select one of them with PG_CONFIG"
 #endif
 
-#define PG_REPLICA_VERSION "0.10.0"
+#define PG_REPLICA_VERSION "0.11.0"
 #define NANOS_PER_MILLI INT64CONST(1000000)
 
 static inline XLogRecPtr

@@ -28,7 +28,7 @@ const adapted = [
   "backups/s3",
   "clients/proxy-sessions",
   "clients/routing",
-  "upgrade/from-0.9.0",
+  "upgrade/from-0.10.0",
   "upgrade/replaced-files",
 ];
 

@@ -41,7 +41,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
     /\/(membership|commands\/(add|remove|join))|force-quorum/,
     "membership/grow-and-shrink membership/add-node membership/force-quorum membership/moved membership",
   ],
-  [/^src\/(control\/(consensus|state|peers)|storage|transport)\//, "upgrade/from-0.9.0 upgrade/from-0.1.0"],
+  [/^src\/(control\/(consensus|state|peers)|storage|transport)\//, "upgrade/from-0.10.0 upgrade/from-0.1.0"],
   [/^src\/transport\/|^src\/agent\/peers\//, "security/tls bad-input/identity failover/partition security"],
   [/^src\/storage\//, "bad-input/files restart/whole-cluster"],
   [

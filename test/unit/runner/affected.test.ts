@@ -89,8 +89,8 @@ for (const [changed, expected] of [
   [["src/agent/failover/switchover.ts"], "switchover/switchover switchover/abort clients/pooler failover/kill"],
   [["src/agent/failover/tracker.ts"], "sites/standby-cluster sites/standby-failover sites/standby-sources"],
   [["src/raft/election.ts"], "simulation/scenarios failover/partition membership/grow-and-shrink failover/kill"],
-  [["src/control/consensus/codec.ts"], "upgrade/from-0.9.0 upgrade/from-0.1.0 simulation/scenarios"],
-  [["src/transport/handshake.ts"], "security/tls upgrade/from-0.1.0 upgrade/from-0.9.0 failover/kill"],
+  [["src/control/consensus/codec.ts"], "upgrade/from-0.10.0 upgrade/from-0.1.0 simulation/scenarios"],
+  [["src/transport/handshake.ts"], "security/tls upgrade/from-0.1.0 upgrade/from-0.10.0 failover/kill"],
   [["src/postgres/prepare/rewind.ts"], "prepare/prepare prepare/cases prepare/own-wal rejoin/give-up failover/kill"],
   [["src/agent/retention/slot-copier.ts"], "slots/logical-slots slots/logical-failover slots/copies"],
   [

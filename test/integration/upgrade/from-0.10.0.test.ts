@@ -1,4 +1,4 @@
-// A rolling upgrade from release 0.9.0 on a cluster with TLS, with failovers between the releases. The old release sets up two
+// A rolling upgrade from release 0.10.0 on a cluster with TLS, with failovers between the releases. The old release sets up two
 // proxies. One is upgraded before the nodes, and the other after them.
 // @common
 // @postgres installed
@@ -19,7 +19,7 @@ import { deadlineMs } from "../../support/slots.js";
 import { buildRelease, currentBuild, Installation } from "./installation.js";
 import { lastUpgradedHost, testUpgradeFrom } from "./release-upgrade.js";
 
-const commit = "e233c303f3d90865a2e8413287847325b6494f89";
+const commit = "33a57233ce642fed96b569933f0423d126ee8085";
 
 interface OldProxy {
   readonly installation: Installation;
@@ -33,7 +33,7 @@ const proxies: OldProxy[] = [];
 after(() => Promise.all(proxies.map(({ proxy }) => proxy.stop())));
 
 const { scenario } = testUpgradeFrom({
-  version: "0.9.0",
+  version: "0.10.0",
   commit,
   prepare: async (cluster) => {
     for (const name of ["early", "late"]) proxies.push(await startOldProxy(cluster, name));
