@@ -49,6 +49,14 @@ export interface RejoinIntent {
   readonly hold?: string;
 }
 
+/**
+ * The newest timeline on which a node keeps its data in spite of this intent, or null if there is none. A re-clone is never
+ * skipped, although an intent that 0.10.0 has stored can have `unpromotedOn` with one.
+ */
+export function keepsDataUpTo({ method, unpromotedOn }: RejoinIntent): number | null {
+  return method === "rebuild" ? null : (unpromotedOn ?? null);
+}
+
 /** In the state directory. While it exists, the server refuses to start and `prepare` runs a blocked agent. */
 export const holdFile = "rejoin.hold";
 

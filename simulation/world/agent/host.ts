@@ -11,7 +11,7 @@ import type { Member } from "../../../src/control/state/member.js";
 import type { Token } from "../../../src/control/values/token.js";
 import { formatToken, newerToken, parseToken } from "../../../src/control/values/token.js";
 import type { RejoinNote } from "../../../src/postgres/prepare/index.js";
-import { holdFile, type RejoinIntent, restartNoteFile } from "../../../src/postgres/start-orders.js";
+import { holdFile, keepsDataUpTo, type RejoinIntent, restartNoteFile } from "../../../src/postgres/start-orders.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { emptyNodeState } from "../../../src/storage/node-state.js";
 import type { Meta } from "../../../src/storage/types.js";
@@ -285,7 +285,7 @@ export class AgentHost extends Server<HostCluster> {
         );
     const needsAnySource = !isIntact && cluster.world.nowMs - sinceMs > anyCopyAfterMs;
     const source = primary ?? (needsAnySource ? this.#standbySource(rejoin.token) : undefined);
-    if (isIntact && branchAt(this.branch, this.written).timeline <= (this.#intent?.unpromotedOn ?? 0)) {
+    if (isIntact && branchAt(this.branch, this.written).timeline <= ((this.#intent && keepsDataUpTo(this.#intent)) ?? 0)) {
       this.files?.forgetAfter(branchAt(this.branch, this.written));
       this.#finishRejoin("unchanged");
     } else if (source !== undefined) {

@@ -403,7 +403,8 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
   const shared = sharedTimeline(state, token, branch);
   const timelines = shared === null ? { timeline } : { timeline, sharedTimeline: shared };
   const rejoin = { type: "rejoin", token, primary, method: verdict.kind, ...timelines, loss, text } as const;
-  return mayNeedNoRewind(state, token, branch) ? { ...rejoin, unpromotedOn: branch.timeline } : rejoin;
+  const isOptional = verdict.kind === "rewind" && mayNeedNoRewind(state, token, branch);
+  return isOptional ? { ...rejoin, unpromotedOn: branch.timeline } : rejoin;
 }
 
 /**

@@ -27,7 +27,7 @@ import { ControlFileError } from "../formats/control-file.js";
 import { isSegmentName, timelineOf } from "../formats/wal-chain.js";
 import { serversIn } from "../os/processes.js";
 import { isServerRunning } from "../server/postmaster.js";
-import type { RejoinIntent } from "../start-orders.js";
+import { keepsDataUpTo, type RejoinIntent } from "../start-orders.js";
 import { resetBackgroundArchiving } from "../wal/background-transfers.js";
 import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
 import { makeRoomToStart } from "../wal/room-to-start.js";
@@ -231,8 +231,9 @@ function giveUp(rejoin: Rejoin, why: string): PrepareOutcome {
  * timeline before it writes any WAL. If there is no such segment, this also removes the history files of later
  * timelines, so that the server does not follow them.
  */
-function wasNeverPromoted(rejoin: Rejoin, { unpromotedOn }: RejoinIntent): boolean {
-  if (unpromotedOn === undefined) return false;
+function wasNeverPromoted(rejoin: Rejoin, intent: RejoinIntent): boolean {
+  const unpromotedOn = keepsDataUpTo(intent);
+  if (unpromotedOn === null) return false;
   const control = rejoin.readControl(rejoin.pgdata);
   if (isUnable(control)) return false;
   const wasInRecovery = control.state === "shut down in recovery" || control.state === "in archive recovery";

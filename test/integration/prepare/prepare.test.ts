@@ -272,6 +272,16 @@ describe("a standby that is behind the switch point", () => {
     await startsAndStreams(standby, primary);
   });
 
+  it("is re-cloned if that was ordered, although it was never promoted", async () => {
+    const [primary, standby] = await roles();
+    const unpromotedOn = Number(await standby.value("SELECT received_tli FROM pg_stat_wal_receiver"));
+    await standby.stop();
+    await standby.ask(primary, { method: "rebuild", unpromotedOn });
+    const result = await standby.prepare();
+    assert.equal(result.action, "rebuilt", result.text);
+    await startsAndStreams(standby, primary);
+  });
+
   it("is rewound if its promotion succeeded but was never reported", async () => {
     const [primary, standby] = await roles();
     const unpromotedOn = Number(await standby.value("SELECT received_tli FROM pg_stat_wal_receiver"));

@@ -505,6 +505,15 @@ test("divergence: the rewind of a chosen node that may not have been promoted na
   assert.equal(judge("0/201", 2), undefined, "it has more than the new primary had");
 });
 
+test("divergence: a former primary that ends before its successor's switch point is re-cloned without condition", () => {
+  const cluster = steadyCluster();
+  const own = cluster.failover(2, cluster.first, 3, "0/200");
+  cluster.failover(3, own, 4, "0/400");
+  const server = { markerToken: own, replayLsn: "0/300", timeline: 3 };
+  const action = decideNode(nodeInput(cluster.state, { promotedUnder: own, server }));
+  assert.deepEqual([rejoins(action), "unpromotedOn" in action], ["rebuild", false]);
+});
+
 test("divergence: a standby of an abandoned promotion follows only if it has no WAL past either switch point", () => {
   const cluster = steadyCluster();
   const side = cluster.failover(3, cluster.first, 3, "0/200");
