@@ -20,12 +20,16 @@ const nodeState = {
   rejoin: "2.20",
   newestTimeline: 3,
 };
+const nodeStateOf = (release) => ({
+  ...nodeState,
+  ...(release.isAtLeast("0.10.0") && { suspicion: { cause: "shared-wal", source: "b", lsn: "0/3000100" } }),
+});
 const config = { voters: [1, 2, 3], votersOutgoing: [1, 2, 4], learners: [5], learnersNext: [4], autoLeave: true };
 const term = 2;
 
 /** Asks the release's decoder, which lists them when it meets another. */
 async function entryKinds(release) {
-  const error = await release.call("decodeCommand", Buffer.from("{}")).catch((error) => error);
+  const error = await release.call("decodeCommand", Buffer.from('{"type": ""}')).catch((error) => error);
   return /type: expected one of (.*)/.exec(error.message)[1].split(", ");
 }
 
@@ -70,7 +74,7 @@ async function play(release, story) {
 /** @param snapshot is taken after the entries have been written */
 async function writeStateDir(release, dir, entries, snapshot) {
   await release.call("formatStateDir", dir, meta);
-  await release.call("writeNodeState@storage/", dir, nodeState);
+  await release.call("writeNodeState@storage/", dir, nodeStateOf(release));
   const storage = await release.call("openRaftStorage", dir);
   const hardState = (commit) => ({ term, vote: 1, commit });
   // A former leader's entry, which the next batch overwrites.
@@ -89,7 +93,13 @@ async function writeCluster(release, root, story) {
   await writeStateDir(release, join(root, "whole"), entries);
   await writeStateDir(release, join(root, "compacted"), entries, snapshotAt(snapshotIndex, states));
   writeFileSync(join(root, "states.json"), JSON.stringify(states));
-  return { meta, nodeState, config, hardState: { term, vote: 1, commit: entries.length }, snapshotIndex };
+  return {
+    meta,
+    nodeState: nodeStateOf(release),
+    config,
+    hardState: { term, vote: 1, commit: entries.length },
+    snapshotIndex,
+  };
 }
 
 /** As in "promote.loss". */
@@ -131,5 +141,5 @@ export async function forceQuorum(release, root) {
     const error = await release.call("refoundStateDir", join(root, name), newMeta, next, step).catch((error) => error);
     if (error !== killed) throw error ?? new Error(`force-quorum has no step "${lastStep}"`);
   }
-  return { meta, newMeta, nodeState, hardState: next.hardState, state: states[4] };
+  return { meta, newMeta, nodeState: nodeStateOf(release), hardState: next.hardState, state: states[4] };
 }

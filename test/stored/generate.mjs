@@ -18,13 +18,14 @@ import os from "node:os";
 import { join } from "node:path";
 import { brotliCompressSync } from "node:zlib";
 import * as consensus from "./consensus.mjs";
+import { migratedSamples } from "./migrated.mjs";
 import * as node from "./node.mjs";
 import { OldRelease } from "./old-release.mjs";
 import * as proxy from "./proxy.mjs";
 import * as repository from "./repository.mjs";
 
 /** Each writes into `root`, and returns the values that it gave to the release, or null if the release has no such files. */
-const samples = { ...consensus, ...node, ...proxy, ...repository };
+const samples = { ...consensus, ...node, ...proxy, ...repository, ...migratedSamples };
 const longestText = 8192;
 
 const commit = execFileSync("git", ["rev-parse", "--verify", `${process.argv[2]}^{commit}`], {

@@ -39,6 +39,8 @@ export async function rejoin(release, root) {
     sourceStartedAt: "1800000000",
     isRequested: true,
     copyNeedsTurn: true,
+    copyNeedsChecks: true,
+    walMayExpire: true,
     cloneSource: "b",
     nearby: ["b"],
     suspects: ["c"],
@@ -88,6 +90,22 @@ export async function rejoin(release, root) {
     await release.call("leaveNote", stateDirOf(join(root, ending)), ending);
   }
   return { intent, layout, journals, record };
+}
+
+/** A lasting copy of diverged WAL, one that may expire, and the note of one that has failed. */
+export async function divergedWal(release, root) {
+  if (!release.isAtLeast("0.10.0")) return null;
+  const [wal, name] = [join(root, "pg_wal"), "000000030000000000000003"];
+  write(join(wal, name), "the segment\n");
+  await release.replace("writtenSegments", async () => [{ name, startLsn: 0x3000000n, bytes: 1 << 24 }]);
+  const DivergedWal = await release.get("DivergedWal");
+  const keep = (token, fromLsn, mayExpire) =>
+    new DivergedWal(stateDirOf(root)).keep(wal, { token, timeline: 3, fromLsn, mayExpire });
+  const lasting = await keep("2.20", "0/3000100", false);
+  const expiring = await keep("2.30", "0/3000200", true);
+  await release.replace("writtenSegments", () => Promise.reject(new Error("the disk has failed")));
+  await keep("2.40", "0/3000300", false).catch(() => undefined);
+  return { lasting: lasting.path, expiring: expiring.path };
 }
 
 export async function clone(release, root) {
@@ -170,6 +188,17 @@ async function writeVoteOnlyConfig(release, pgdata, stateDir) {
     httpPort: 8008,
     bootstrap: false,
     synchronous: "quorum",
+    isModeSet: true,
+    replicationUser: "",
+    connectionWaitMs: 1000,
+    drainTimeoutMs: 5000,
+    unresponsiveTimeoutMs: 20_000,
+    crashRecoveryTimeoutMs: 40_000,
+    failoverDelayMs: 3000,
+    leaseWaitMs: 500,
+    hasDefaultLagSize: false,
+    restartAfterUpdate: "off",
+    preSwitchover: "",
     failoverTimeoutMs: 2000,
     advertiseDsn: "",
     stateDir,
@@ -224,6 +253,7 @@ export async function notes(release, root) {
     serverRun: "run-1",
     seen: { failoverTimeoutMs: 2000, synchronous: "quorum" },
     changed: ["synchronous"],
+    objectors: [2],
   };
   await note("0.1.0", "changed", fit("recordSchema@changed-settings", changed), as("changed-settings"));
   const schedule = {
@@ -235,7 +265,12 @@ export async function notes(release, root) {
     dueMs: 4e12,
   };
   await note("0.3.0", "schedule", fit("scheduledRestartSchema", schedule), as("scheduled-restart.json"));
-  const restart = { token: { term: 2, index: 40 }, awaitedUntilMs: 4e12, shutdownLsn: "0/3000100" };
+  const restart = {
+    token: { term: 2, index: 40 },
+    awaitedUntilMs: 4e12,
+    shutdownLsn: "0/3000100",
+    hasUnloggedRows: true,
+  };
   await note("0.3.0", "restart", fit("noteSchema@restart-in-place", JSON.stringify(restart)), as("restart.json"));
   const upstream = { dsn: "host=upstream.example.com", slot: "west", restoreCommand: null };
   await note("0.3.0", "upstream", () => upstream, as(await release.find("upstreamFile")));
@@ -308,6 +343,11 @@ export async function notes(release, root) {
     async () => (await release.fit("recordSchema@compare/", { subjects })).subjects,
     async (known) => (await release.call("comparisonAccess", () => ({ stateDir: dir }))).saveRecord(known),
   );
+  const identity = { name: "kubernetes-0123456789ab", account: "account-1" };
+  await note("0.10.0", "kubernetes", () => identity, by("recordIdentity@kubernetes", pgdata));
+  // As in extension/fence/lost_commits.c.
+  const saveRelaxed = ({ term, index }) => write(join(dir, "relaxed-commits"), `${`${term}.${index}`.padEnd(47)}\n`);
+  await note("0.10.0", "relaxed", () => ({ term: 2, index: 40 }), saveRelaxed);
   return given;
 }
 
@@ -354,6 +394,59 @@ export async function setup(release, root) {
     for (const _ of [1, 2]) authorities.push(await createAuthority(release, authorities.at(-1)));
   write((await release.get("credentialFiles")).ca, authorities.at(-1).certificate);
   return { plan, environment, facts, formerCa: authorities.at(-3)?.certificate };
+}
+
+/** `setup --from-patroni` is killed when it has barred Patroni. */
+export async function patroniMove(release, root) {
+  if (!release.isAtLeast("0.10.0")) return null;
+  const member = (name, isPrimary) => {
+    const host = `${name}.example.com`;
+    return { name: `pg-${name}`, nodeId: name, url: `https://${host}:8008`, host, port: 5432, isPrimary };
+  };
+  const variables = { AWS_SECRET_ACCESS_KEY: 'not a "key" of $USER' };
+  const plan = await release.fit("planSchema@layout", {
+    role: "first",
+    nodeId: "a",
+    address: "a.example.com",
+    port: 5432,
+    raftPort: 7400,
+    httpPort: 8008,
+    pgdata: "/data",
+    bindir: "/opt/15/bin",
+    adopt: true,
+    patroni: {
+      file: "/etc/patroni.yml",
+      unit: "patroni.service",
+      api: {
+        url: "https://a.example.com:8008",
+        auth: "admin:not-a-password",
+        isInsecure: false,
+        caFile: "/ca.crt",
+        certFile: "/api.crt",
+        keyFile: "/api.key",
+        keyPassword: "not-a-password",
+      },
+      httpPort: 8008,
+      self: member("a", true),
+      others: [member("b", false)],
+      superuserDsn: "user=postgres password=not-a-password",
+      variables: { ...variables, PGUSER: "postgres" },
+      document: { postgresql: { parameters: { work_mem: "8MB" } }, slots: { copy: { type: "physical" } } },
+      ownRules: { pg_hba: ["host all app 192.0.2.0/24 md5"], pg_ident: ["m x y"] },
+      synchronous: { synchronous_mode: true, synchronous_node_count: 1 },
+      standIns: ["pg-b"],
+      report: { "Not kept": ["the watchdog"] },
+      isPaused: true,
+    },
+    unmoved: ["pg-b"],
+    set: { work_mem: "4MB" },
+    isCreated: false,
+  });
+  mkdirSync(join(root, "etc/pg_replica"), { recursive: true });
+  await release.call("savePlan", plan);
+  const kept = await release.call("keptVariables", plan.patroni);
+  write(await release.get("inheritedEnvironmentFile"), await release.call("formatEnvironment", kept));
+  return { plan, variables };
 }
 
 /** The files of an unfinished rotation, and of an unfinished `secure`. */

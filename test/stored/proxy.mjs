@@ -18,7 +18,7 @@ async function withCluster(release, root, write) {
     ? await release.call("poolerRoleName", await release.call("poolerKeyDigest", key))
     : null;
   const roles = [{ name: lookupRole ?? "app", secret: password }];
-  const userList = await release.call("userList", roles);
+  const userList = (await release.find("userList"))?.(roles);
   const replacements = {
     "readCluster@generate": async () => ({ primary, agents, leaseMs: 3000 }),
     obtainCredentials: async () => ({ key, lookupRole, userList, warnings: [], trust }),
@@ -41,8 +41,9 @@ async function withCluster(release, root, write) {
   return { key, password, lookupRole, primary, agents, ca, trust };
 }
 
+/** From 0.10.0 on, no command writes a standalone PgBouncer's directory. */
 export async function pooler(release, root) {
-  if (!release.isAtLeast("0.3.0")) return null;
+  if (!release.isAtLeast("0.3.0") || release.isAtLeast("0.10.0")) return null;
   const directory = join(root, "pooler");
   return withCluster(release, root, async ({ caFile, agent }) => {
     // Release 0.3.0 makes a random key unless the directory has one.
@@ -64,6 +65,7 @@ export async function proxy(release, root) {
     primaryPort: 5010,
     readPort: 5011,
     pooledPort: 6442,
+    poolMode: "session",
     admit: ["192.0.2.0/24"],
     containers: ["198.51.100.0/24"],
     address: "192.0.2.9",

@@ -69,7 +69,14 @@ function* settings({ current: token }) {
     slots: { copy: { type: "physical" }, feed: { type: "logical", database: "app", plugin: "pgoutput" } },
     sites: { preferred: "east" },
     quorum: { acks: 1, second_site: "preferred", strict: true },
-    backup: { full_every: "7d", incremental_every: "1d", verify_every: "7d", at: "02:00", keep: "3" },
+    backup: {
+      full_every: "7d",
+      incremental_every: "1d",
+      verify_every: "7d",
+      at: "02:00",
+      keep: "3",
+      scratch_directory: "/scratch",
+    },
   };
   yield { type: "configure", base: 1, document, summary: "everything" };
   let { durability } = yield { type: "durabilityMode", mode: "quorum" };
@@ -125,7 +132,11 @@ function* switchovers(state) {
   state = yield { type: "release", token: from, shutdownLsn: "0/2000000", text };
   const switched = yield* failOver(state, "switchover", 2, 2, { interim: true });
   const loss = { bytes: 4096, transactions: null, exact: false };
-  state = yield* failOver(switched, "lease-expired", 1, 3, { loss, set: { members: [1, 3], acks: 1 } });
+  state = yield* failOver(switched, "lease-expired", 1, 3, {
+    loss,
+    set: { members: [1, 3], acks: 1 },
+    mayLoseCommits: true,
+  });
   const lost = { lost: switched.current, node: 2, fromLsn: "0/3000000", endLsn: "0/3001000", transactions: 2 };
   yield { type: "loss", token: state.current, ...lost };
   return yield { type: "grant", token: from, isRefused: true };
@@ -143,12 +154,13 @@ function* start(id, kind, steps, fields) {
 
 function* restartsAndRotations(release, { current: from }) {
   const restart = [{ action: "restart" }, { action: "awaitReplay" }, { action: "switchover", to: "c" }];
-  yield* start(1, "rollingRestart", restart, { primary: "a", drain });
+  yield* start(1, "rollingRestart", restart, { primary: "a", drain, keepsUnloggedRows: true });
   for (const index of [0, 1]) yield { type: "completeStep", step: { operation: 1, index }, report };
   let step = { operation: 1, index: 2 };
   yield { type: "beginStep", step, baseline: { startedAt: null, timeline: 3, historyIndex: 1 } };
   yield { type: "handover", from, target: 3, step };
-  yield { type: "cancelHandover", from, text: "The switchover was canceled by an operator." };
+  const fact = release.isAtLeast("0.10.0") ? { kind: "canceledByOperator" } : undefined;
+  yield { type: "cancelHandover", from, text: "The switchover was canceled by an operator.", fact };
   yield { type: "cancelOperation", id: 1, requestedBy: "admin" };
   yield { type: "abortOperation", step, failure: null };
 
@@ -225,7 +237,10 @@ function* follow(state, timeline, planned, closing) {
 export function* primaryCluster(release) {
   let state = yield { ...bootstrap, limitsLagByTime: true };
   yield* failOver(state, "bootstrap", 1, 1, { adopted: true });
-  state = yield* switchovers(yield* retention(yield* settings(yield* membership())));
+  state = yield* retention(yield* settings(yield* membership()));
+  // This cluster is upgraded to protocol 6, and the other one begins with it.
+  yield { type: "raiseProtocol", protocol: 6, members: state.members.map(({ id }) => id) };
+  state = yield* switchovers(state);
   if (release.isAtLeast("0.4.0")) {
     yield* restartsAndRotations(release, state);
     state = yield* generations();
@@ -238,5 +253,8 @@ export function* primaryCluster(release) {
 
 export function* standbyCluster() {
   const closing = "Node a takes over; any commits that the upstream made after 0/6000100 are lost.";
-  yield* follow(yield { ...bootstrap, upstream }, 6, false, { text: closing, fact: { kind: "upstreamLoss" } });
+  yield* follow(yield { ...bootstrap, upstream, protocol: 6 }, 6, false, {
+    text: closing,
+    fact: { kind: "upstreamLoss" },
+  });
 }

@@ -69,9 +69,36 @@ testSample<Cluster>("the log has every kind of entry, and every optional field",
   const commands = dataOf((await open(join(root, "whole"))).entries).map(({ data }) => parse(data));
   assert.deepEqual([...new Set(commands.map(({ type }) => type))].sort(), given.kinds.toSorted());
   const byKind = commands.map((command) => ({ [command.type]: command }));
-  // The other cluster's log begins with that one.
-  const missing = given.optionalFields.filter((path) => path !== "bootstrap.upstream" && !has(byKind, path.split(".")));
+  // The next test finds these in the other cluster's log.
+  const elsewhere = ["bootstrap.upstream", "bootstrap.protocol"];
+  const missing = given.optionalFields.filter((path) => !elsewhere.includes(path) && !has(byKind, path.split(".")));
   assert.deepEqual(missing, []);
+});
+
+testSample("a cluster begins with its upstream and its protocol", formerStandbyCluster, async ({ root, isSince }) => {
+  const state = replay(controlMachine.empty, dataOf((await open(join(root, "whole"))).entries).slice(0, 1));
+  assert.equal(state.standby?.upstream.slot, "west");
+  assert.equal(state.protocol === 6, isSince("0.10.0"));
+});
+
+testSample("the entries of protocol 6 keep their effects", { ...cluster, since: "0.10.0" }, async ({ root }) => {
+  let state = controlMachine.empty;
+  const steps = dataOf((await open(join(root, "whole"))).entries).map((entry) => {
+    const before = state;
+    state = replay(state, [entry]);
+    return { command: parse(entry.data), before, after: state };
+  });
+  const stepWith = (...path: string[]) =>
+    steps.find(({ command }) => has({ [command.type]: command }, path)) ?? assert.fail(`no ${path.join(".")}`);
+  const raise = stepWith("raiseProtocol");
+  assert.deepEqual([raise.before.protocol, raise.after.protocol], [4, 6]);
+  assert.equal(stepWith("handover", "why").after.handover?.isAutomatic, true);
+  const promotion = stepWith("promote", "mayLoseCommits");
+  assert.deepEqual(promotion.after.lossAcceptedAt, promotion.after.current);
+  assertKeeps(stepWith("startOperation").after.operations, [{ plan: { keepsUnloggedRows: true } }]);
+  assert.deepEqual(stepWith("cancelOperation").before.history.findLast(({ fact }) => fact)?.fact, {
+    kind: "canceledByOperator",
+  });
 });
 
 for (const which of [cluster, formerStandbyCluster]) {

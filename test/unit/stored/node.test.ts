@@ -18,8 +18,17 @@ import { RestartInPlace, type RestartInPlaceOptions } from "../../../src/agent/s
 import { RestartSchedule, type RestartScheduleOptions } from "../../../src/agent/server/restart-schedule.js";
 import { recordedPeers, recordVariables } from "../../../src/cli/container/creation-variables.js";
 import type { Container } from "../../../src/cli/container/environment.js";
+import { isFromOtherCluster, type KubernetesIdentity } from "../../../src/cli/container/kubernetes-origin.js";
 import { readDeparture } from "../../../src/cli/leave/departure.js";
-import { nodeEnvironmentFile, parseEnvironment, readPlan } from "../../../src/cli/setup/layout.js";
+import type { SetupFlags } from "../../../src/cli/setup/flags.js";
+import {
+  inheritedEnvironmentFile,
+  nodeEnvironmentFile,
+  type Plan,
+  parseEnvironment,
+  readPlan,
+} from "../../../src/cli/setup/layout.js";
+import { withPatroni } from "../../../src/cli/setup/patroni-move.js";
 import type { AgentConfig } from "../../../src/control/config/agent-config.js";
 import { originsFile, parseOrigins } from "../../../src/control/retention/origins.js";
 import { upstreamSchema } from "../../../src/control/state/standby.js";
@@ -37,6 +46,13 @@ import { readSavedNode } from "../../../src/postgres/prepare/saved-node.js";
 import * as rejoin from "../../../src/postgres/prepare/state.js";
 import { upstreamFile } from "../../../src/postgres/standby-cluster/input.js";
 import { readTablespaceRecords } from "../../../src/postgres/volumes/records.js";
+import {
+  checkDivergedWal,
+  checkUnkeptWal,
+  DivergedWal,
+  expiringCopies,
+} from "../../../src/postgres/wal/diverged-wal.js";
+import { readRelaxedToken } from "../../../src/postgres/wal/lost-commits.js";
 import { migrateNode, readSuperseded } from "../../../src/storage/index.js";
 import { readTextSync } from "../../../src/storage/limited-read.js";
 import { readLocation } from "../../../src/storage/location.js";
@@ -74,6 +90,20 @@ testSample<Given>(
     assert.equal(rejoin.wasPostponed(dir, "2.40", "unclean"), given.record !== null);
     for (const ending of ["given-up", "unchanged", "complete"])
       assert.deepEqual(rejoin.readRejoinNote(stateDirOf(root, ending)), { ending, token: "2.40", unfinished: "2.30" });
+  },
+);
+
+testSample<{ lasting: string; expiring: string }>(
+  "copies of diverged WAL keep their lifetime, and a failed one is still reported",
+  { sample: "divergedWal", since: "0.10.0" },
+  async ({ root, given }) => {
+    const dir = stateDirOf(root);
+    assert.deepEqual(expiringCopies(dir), [given.expiring]);
+    assert.deepEqual(await new DivergedWal(dir, { maxAgeMs: 0, maxBytes: 0 }).prune(), [given.expiring]);
+    assert.equal(textOf(given.lasting, "000000030000000000000003"), "the segment\n");
+    assertKeeps(await checkDivergedWal(dir), [{ check: "loss" }]);
+    const [unkept] = await checkUnkeptWal(dir, "2.40", "a");
+    assert.match(unkept?.problem ?? "", /past 0\/3000300: the disk has failed$/);
   },
 );
 
@@ -172,6 +202,15 @@ testSample<Given>(
 
     assert.deepEqual(readDeparture(pgdata), given.departure);
     assert.deepEqual(await comparisonAccess(() => config).loadRecord(), given.differences);
+    if (!isSince("0.10.0")) return;
+
+    assert.equal(config.isModeSet, true);
+    assert.deepEqual(changed.objectors, [2]);
+    assert.deepEqual(await readRelaxedToken(dir), given.relaxed);
+    const identity = given.kubernetes as KubernetesIdentity;
+    assert.equal(isFromOtherCluster(pgdata, { ...identity, name: "another" }), false);
+    assert.equal(isFromOtherCluster(pgdata, { ...identity, account: "another" }), false);
+    assert.equal(isFromOtherCluster(pgdata, { name: "another", account: "another" }), true);
   },
 );
 
@@ -182,6 +221,22 @@ testSample<Given>("the records of setup keep their values", { sample: "setup", s
   assert.deepEqual(await readClusterFacts(), sample.given.facts);
   assert.equal(isOwnAuthority(new X509Certificate(readTextSync(credentialFiles.ca))), true);
 });
+
+testSample<{ plan: Plan; variables: object }>(
+  "an interrupted move from Patroni continues from its record, without a running Patroni",
+  { sample: "patroniMove", since: "0.10.0" },
+  async (sample) => {
+    const { plan, variables } = sample.given;
+    redirectFixedPaths(sample);
+    assert.deepEqual(readPlan(), plan);
+    assert.equal(plan.patroni?.isPaused, true);
+    assertKeeps(await withPatroni({} as SetupFlags, null, readPlan()), {
+      set: plan.set,
+      move: { patroni: plan.patroni },
+    });
+    assert.deepEqual(parseEnvironment(readTextSync(inheritedEnvironmentFile)), variables);
+  },
+);
 
 testSample<{ formerCa: string }>(
   "a CA's endorsements lead to it over two rotations",

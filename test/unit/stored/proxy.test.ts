@@ -17,7 +17,7 @@ import { namesOfKey } from "../../../src/features/proxy/cli/setup/credentials.js
 import { readInputs, writeDirectory } from "../../../src/features/proxy/cli/setup/generate.js";
 import type { ServerAddress } from "../../../src/features/proxy/state/route.js";
 import type { ClusterTrust } from "../../../src/features/proxy/state/trust.js";
-import { redirectFixedPaths, testSample } from "./samples.js";
+import { isAtLeast, redirectFixedPaths, testSample } from "./samples.js";
 
 interface Given {
   readonly key: string;
@@ -30,7 +30,7 @@ interface Given {
   readonly settings?: ProxySettings;
 }
 
-const pooler = { sample: "pooler", since: "0.3.0", port: 6433, poolMode: "session" } as const;
+const pooler = { sample: "pooler", since: "0.3.0", until: "0.9.0", port: 6433, poolMode: "session" } as const;
 const proxy = { sample: "proxy", since: "0.6.0", port: 6442, poolMode: "transaction" } as const;
 const textOf = (path: string) => readFileSync(path, "utf8");
 
@@ -61,7 +61,10 @@ for (const which of [pooler, proxy]) {
       port: 5432,
     });
     const ini = files.readIni(directory);
-    assert.deepEqual([files.iniSetting(ini, "listen_port"), files.iniSetting(ini, "pool_mode")], [`${port}`, poolMode]);
+    assert.deepEqual(
+      [files.iniSetting(ini, "listen_port"), files.iniSetting(ini, "pool_mode")],
+      [`${port}`, given.settings?.poolMode ?? poolMode],
+    );
     assert.equal(files.iniSetting(ini, "auth_user") ?? null, given.lookupRole);
     assert.equal(textOf(files.poolerPaths(directory).users), `"${given.lookupRole ?? "app"}" "${password}"\n`);
     assert.equal(files.lookupPassword(directory, namesOfKey(key).role), isSince("0.4.0") ? password : null);
@@ -87,7 +90,7 @@ for (const which of [pooler, proxy]) {
   testSample<Given>(
     `a ${name}'s migration changes no setting but to apply the access rules, and can be repeated`,
     which,
-    ({ root }) => {
+    ({ root, release }) => {
       const directory = join(root, name);
       const paths = files.poolerPaths(directory);
       const contents = () => readdirSync(directory).map((file) => [file, textOf(join(directory, file))]);
@@ -96,7 +99,10 @@ for (const which of [pooler, proxy]) {
       migrateUnits(directory, (program) => program !== "/usr/bin/pg_replica");
       assert.deepEqual(contents(), original, "the units run another installation");
       migrateDirectory(directory);
-      assert.equal(files.iniSetting(before, "auth_type"), name === "proxy" ? "hba" : "scram-sha-256");
+      assert.equal(
+        files.iniSetting(before, "auth_type"),
+        name === "proxy" || isAtLeast(release, "0.10.0") ? "hba" : "scram-sha-256",
+      );
       assert.equal(
         settings(),
         before.replace("auth_type = scram-sha-256", `auth_type = hba\nauth_hba_file = ${paths.hba}`),

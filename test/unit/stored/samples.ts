@@ -24,28 +24,47 @@ export interface Sample<Given> {
   readonly root: string;
   /** The values that the release was told to store. */
   readonly given: Given;
-  /** True if the files are from that release or a later one. */
+  /** The last release that has written or converted the files. */
+  readonly release: string;
+  /** True if the files were first written by that release or a later one. */
   isSince(version: string): boolean;
 }
 
-const isAtLeast = (release: string, version: string) => release.localeCompare(version, "en", { numeric: true }) >= 0;
+export const isAtLeast = (release: string, version: string) =>
+  release.localeCompare(version, "en", { numeric: true }) >= 0;
 
-/** Declares a test for each release from `since` on. It fails if that release lacks the sample. */
+/** From this release on, some samples of an earlier one are also kept as converted. See test/stored/migrated.mjs. */
+const migrated = {
+  since: "0.10.0",
+  origin: "0.4.0",
+  samples: ["cluster", "rejoin", "clone", "swap", "notes", "pooler"],
+};
+
+/**
+ * Declares a test for each release from `since` on. It fails if that release lacks the sample. The releases after `until` no longer
+ * write such files, and only convert them.
+ */
 export function testSample<Given>(
   title: string,
-  { sample, since }: { readonly sample: string; readonly since: string },
+  { sample, since, until }: { readonly sample: string; readonly since: string; readonly until?: string },
   check: (sample: Sample<Given>) => Promise<void> | void,
 ): void {
-  for (const release of releases.filter((release) => isAtLeast(release, since))) {
-    test(`${release}: ${title}`, async (t) => {
+  const declare = (release: string, origin: string) => {
+    const suffix = origin === release ? "" : ` of ${origin}`;
+    test(`${release}${suffix && `, with the files${suffix}`}: ${title}`, async (t) => {
       const root = await temporaryDir(t);
       const { samples } = JSON.parse(
         readFileSync(join(directory, `${release}.json`), "utf8").replaceAll("/@ROOT@", root),
       );
-      const { given, files } = samples[sample] ?? assert.fail(`there is no sample "${sample}"`);
+      const { given, files } = samples[sample + suffix] ?? assert.fail(`there is no sample "${sample}${suffix}"`);
       for (const [path, file] of Object.entries<PackedFile>(files)) unpack(join(root, path), file);
-      await check({ t, root, given, isSince: (version) => isAtLeast(release, version) });
+      await check({ t, root, given, release, isSince: (version) => isAtLeast(origin, version) });
     });
+  };
+  const isMigrated = migrated.samples.includes(sample) && isAtLeast(migrated.origin, since);
+  for (const release of releases.filter((release) => isAtLeast(release, since))) {
+    if (until === undefined || isAtLeast(until, release)) declare(release, release);
+    if (isMigrated && isAtLeast(release, migrated.since)) declare(release, migrated.origin);
   }
 }
 
