@@ -47,13 +47,13 @@ async function replaceInTurn(nodes: readonly Container[], release: string): Prom
 }
 
 export function testUpgrades(engine: () => Engine): void {
-  it("the image of release 0.9.0 is replaced on one node at a time, with the same variables", async (t) => {
+  it("the image of release 0.10.0 is replaced on one node at a time, with the same variables", async (t) => {
     const project = new Project(engine());
     t.after(() => project.destroy());
-    const image = await releasedImage(project, "e233c303");
+    const image = await releasedImage(project, "33a57233");
     await replaceInTurn(
       names.map((name) => project.add(name, { image, environment })),
-      "0.9.0",
+      "0.10.0",
     );
   });
 

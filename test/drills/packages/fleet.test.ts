@@ -22,7 +22,7 @@ import {
 import { type Image, Machine, pollMs, timeoutMs } from "./machine.js";
 import { mainPid, sql, waitForOutput, whenAllowed } from "./node.js";
 
-const previousRelease = "e233c303f3d90865a2e8413287847325b6494f89";
+const previousRelease = "33a57233ce642fed96b569933f0423d126ee8085";
 const ordering = /^After=.*/m.exec(readFileSync("docs/setup/clients.md", "utf8"))?.[0] ?? assert.fail("no After= line");
 const controller = "pg_replica-pgbouncer-6432-follow";
 
@@ -219,8 +219,13 @@ describe("a fleet of application hosts", withLocalPackage, () => {
     await waitForRequests("old");
     await openSession("old", 5000);
     await withoutErrors(["old"], async () => {
+      const pid = await mainPid(host, controller);
       await host.run("dpkg --install /proxy/*.deb");
-      await waitForOutput(host, `journalctl -u ${controller}`, /reloaded HAProxy, because its configuration/);
+      const hasRestarted = async () => ![pid, "0"].includes(await mainPid(host, controller));
+      await waitFor("the controller to restart", hasRestarted, timeoutMs, pollMs);
+      // This makes the new controller reload HAProxy even if both releases write the same configuration.
+      await host.run("cp -p /usr/sbin/haproxy{,.new}; mv /usr/sbin/haproxy{.new,}");
+      await waitForOutput(host, `journalctl -u ${controller}`, /reloaded HAProxy, because its program/);
     });
     await host.run("test ! -e /run/5000.ended; systemctl disable --now app");
     await shutDown("old");

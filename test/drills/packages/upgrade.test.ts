@@ -1,4 +1,4 @@
-// Upgrades the package of release 0.9.0 from the repository under a running server, and installs a second PostgreSQL
+// Upgrades the package of release 0.10.0 from the repository under a running server, and installs a second PostgreSQL
 // version's beside it.
 
 import assert from "node:assert/strict";
@@ -14,12 +14,12 @@ import type { Repository } from "./repository.js";
 import { addRepository } from "./tutorial-install.js";
 
 const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
-const releasedCommit = "e233c303f3d90865a2e8413287847325b6494f89";
+const releasedCommit = "33a57233ce642fed96b569933f0423d126ee8085";
 const runtime = "/usr/lib/postgresql/15/lib/pg_replica_runtime";
 
 const node = `${runtime}/bin/node`;
 
-describe("upgrading the package of release 0.9.0", on(debian12), () => {
+describe("upgrading the package of release 0.10.0", on(debian12), () => {
   let repository: Repository;
   let machine: Machine;
   let postmaster = "";
@@ -49,7 +49,7 @@ describe("upgrading the package of release 0.9.0", on(debian12), () => {
     await machine.run(`cd /; runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_replica init -D ~postgres/pg_replica \\
         --node-id a --peers a=127.0.0.1:7400 --advertise-dsn 'host=127.0.0.1 port=5432 user=postgres' --auth trust
       systemctl enable --now pg_replica`);
-    await waitForAgent("0.9.0", node);
+    await waitForAgent("0.10.0", node);
     postmaster = await mainPid(machine);
   });
   after(async () => {
