@@ -10,6 +10,7 @@ const rows = [
   ["world/agent"],
   ["world/cluster"],
   ["world/environment"],
+  ["checks/promise"],
   ["faults/raft", "faults/cluster", "checks/raft", "checks/cluster"],
   ["stacks"],
   ["scenarios"],
