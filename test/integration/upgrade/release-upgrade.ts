@@ -48,7 +48,6 @@ export function testUpgradeFrom(previous: Release): Scenarios {
   const scenarios = useCluster(
     {
       failoverTimeoutMs: 3000,
-      settings: { "pg_replica.synchronous": "quorum" },
       host: (name) => ({ address: "127.0.0.1", bindir: installation(name).bindir }),
       moreArguments: () => ["--secret-file", secretFile],
     },
