@@ -7,7 +7,8 @@ import { runTool } from "../harness/installation.js";
 import { waitFor } from "../harness/wait.js";
 import { backupsOf, setUpBackups, succeed } from "../support/backups.js";
 import { names } from "../support/checks.js";
-import { checksumsOfAll, databasesOn, differingTables, userTables } from "./equal-tables.js";
+import { checksumsOfAll, differingTables, userTables } from "./checks/tables.js";
+import { databasesOn } from "./equal-tables.js";
 import type { Ask } from "./streams/tables.js";
 
 const configure = (cluster: DemoCluster, node: string, ...settings: string[]) =>

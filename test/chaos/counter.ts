@@ -5,8 +5,8 @@ import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.j
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { expectSameAnswer } from "../support/checks.js";
+import { type CounterRead, checkRealTimeOrder } from "./checks/real-time.js";
 import type { Lapse } from "./promise.js";
-import { type CounterRead, checkRealTimeOrder } from "./real-time.js";
 
 const retryMs = 400;
 /** A reader outlasts pg_replica.lease_wait, so that it is still there when the fence ends the waiting commits. */

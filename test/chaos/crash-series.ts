@@ -7,7 +7,7 @@ import type { Token } from "../../src/control/values/token.js";
 import { dataMajor } from "../../src/postgres/formats/versions.js";
 import { signal } from "../signal.js";
 import { waitForOpenPrimary } from "./accident-round.js";
-import { checksumsOf, differingTables, userTables } from "./equal-tables.js";
+import { checksumsOf, differingTables, userTables } from "./checks/tables.js";
 import type { ChaosOptions } from "./options.js";
 import { waitForProcesses } from "./processes.js";
 import type { Archive } from "./streams/archive.js";

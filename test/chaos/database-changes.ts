@@ -10,8 +10,8 @@ import { waitFor } from "../harness/wait.js";
 import { ask, names } from "../support/checks.js";
 
 const template = "original";
-const copies = ["copy_1", "copy_2"];
-const tablespace = "elsewhere";
+export const copies = ["copy_1", "copy_2"];
+export const tablespace = "elsewhere";
 /** They fill dozens of pages, so that most pages of a copy are never written again. */
 const rows = 1000;
 const pauseMs = 600;

@@ -1,5 +1,5 @@
 // What happens to a node, and what heals it again. Every fault ends by itself; nobody helps a node come back, except
-// that the operator makes a node anew whose disk is empty or has lost its last checkpoint.
+// that the operator makes a node anew whose disk is empty.
 
 import "../support/features.js";
 import { readdirSync } from "node:fs";
@@ -19,11 +19,11 @@ import { siteOf } from "../lab/sites.js";
 import { ask, names } from "../support/checks.js";
 import { pgReplica } from "../support/commands.js";
 import { freeze, freezeHost } from "../support/freeze.js";
-import { loseWal } from "./lost-wal.js";
 import type { Mode } from "./mode.js";
 import type { FaultName, Plan } from "./plan.js";
 import { diskOf, failPower } from "./power.js";
 import type { Lab, Stage } from "./stage.js";
+import { loseWal } from "./wal-loss/round.js";
 
 /** Until an operator's command has been taken by somebody. */
 const operatorMs = 120_000;
@@ -38,7 +38,11 @@ interface Hit {
   readonly node: DemoNode;
   /** The data directory, and that of the tablespace if there is one. */
   readonly directories: readonly string[];
+  /** The other data nodes. */
   readonly others: readonly string[];
+  /** The same and the witness. */
+  readonly peers: readonly string[];
+  readonly stage: Stage;
   readonly lastsMs: number;
   readonly cluster: DemoCluster;
   readonly mode: Mode;
@@ -124,17 +128,23 @@ const faults: Record<FaultName, Fault> = {
     await delay(lastsMs);
     await rejoin(cluster, node, others);
   },
-  walLost: ({ cluster, node, lastsMs, random }) => loseWal(cluster, node, lastsMs, random),
-  partition: (hit) => cutFor(hit, isolation(hit.node.name, hit.others)),
-  offline: (hit) => cutFor(hit, isolation(hit.node.name, [...hit.others, outside])),
-  mute: (hit) => cutFor(hit, muteness(hit.node.name, hit.others)),
-  deaf: (hit) => cutFor(hit, deafness(hit.node.name, hit.others)),
-  bridge: (hit) => cutFor(hit, split(...sides(hit.random, hit.others))),
-  split: (hit) => cutFor(hit, split(...sides(hit.random, [hit.node.name, ...hit.others]))),
+  walLost: ({ stage, node, random }) => loseWal(stage, node, random),
+  witnessDies: async ({ stage: { witness }, lastsMs }) => {
+    if (witness === null) throw new Error("witnessDies needs --witness");
+    await witness.killHost();
+    await delay(lastsMs);
+    witness.startHost();
+  },
+  partition: (hit) => cutFor(hit, isolation(hit.node.name, hit.peers)),
+  offline: (hit) => cutFor(hit, isolation(hit.node.name, [...hit.peers, outside])),
+  mute: (hit) => cutFor(hit, muteness(hit.node.name, hit.peers)),
+  deaf: (hit) => cutFor(hit, deafness(hit.node.name, hit.peers)),
+  bridge: (hit) => cutFor(hit, split(...sides(hit.random, hit.peers))),
+  split: (hit) => cutFor(hit, split(...sides(hit.random, [hit.node.name, ...hit.peers]))),
   flap: async (hit) => {
     const untilMs = performance.now() + hit.lastsMs;
     while (performance.now() < untilMs) {
-      await cutFor({ ...hit, lastsMs: hit.random.between(50, 1500) }, isolation(hit.node.name, hit.others));
+      await cutFor({ ...hit, lastsMs: hit.random.between(50, 1500) }, isolation(hit.node.name, hit.peers));
       await delay(hit.random.between(50, 800));
     }
   },
@@ -181,6 +191,8 @@ export async function inflict(stage: Stage, plans: readonly Plan[]): Promise<voi
         node: stage.cluster.node(node),
         directories: [stage.cluster.node(node).pgdata, stage.lab?.tablespace?.directoryOf(node) ?? []].flat(),
         others: names(stage.cluster).filter((name) => name !== node),
+        peers: stage.hosts.map(({ name }) => name).filter((name) => name !== node),
+        stage,
         lastsMs,
         cluster: stage.cluster,
         mode: stage.mode,
@@ -208,8 +220,8 @@ async function cutFor({ lab, lastsMs }: Hit, ways: readonly Way[]): Promise<void
 }
 
 /** Between the node and everybody else, clients too. */
-async function worsenFor({ node, others, lab, lastsMs }: Hit, quality: Quality): Promise<void> {
-  const heal = await lab().network.worsen(isolation(node.name, [...others, outside]), quality);
+async function worsenFor({ node, peers, lab, lastsMs }: Hit, quality: Quality): Promise<void> {
+  const heal = await lab().network.worsen(isolation(node.name, [...peers, outside]), quality);
   await delay(lastsMs);
   await heal();
 }

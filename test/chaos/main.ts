@@ -20,19 +20,20 @@ import { Load } from "../support/load.js";
 import { describeAccidents, planAccidents } from "./accident-plan.js";
 import { inflictAccidents } from "./accident-round.js";
 import { expectRestorable, startBackups } from "./backups.js";
+import { userTables } from "./checks/tables.js";
 import { compareDuringFaults, expectComparedEqual } from "./comparison.js";
 import { ConfigChanges } from "./config-changes.js";
 import { Counter } from "./counter.js";
 import { playDoctorRounds } from "./doctor/round.js";
 import { dropDoubtfulDatabases, waitForHealthyDespiteDoubts } from "./doubtful-databases.js";
-import { expectEqualTables, userTables } from "./equal-tables.js";
+import { expectEqualCatalogs, expectEqualRows } from "./equal-tables.js";
 import { inflict } from "./faults.js";
-import { type ChaosOptions, hasDeviceFaults, readOptions, slowdownOf, usage, withoutDeviceFaults } from "./options.js";
+import { type ChaosOptions, readOptions, slowdownOf, usage, withoutDeviceFaults } from "./options.js";
 import { describePlan, type FaultName, familyOf, needsLab, planRound } from "./plan.js";
 import { inflictOutage } from "./power.js";
 import { describeOutage, planOutage } from "./power-plan.js";
 import { expectKept, lapsesUnder, lossAllowed } from "./promise.js";
-import { changedTables } from "./schema-changes.js";
+import { changedTables, schemaStatements } from "./schema-changes.js";
 import { makeHeavy, type Stage, setStage } from "./stage.js";
 import { inflictStreamFault } from "./streams/faults.js";
 import { amountsTo, planStreamFault } from "./streams/plan.js";
@@ -48,16 +49,28 @@ async function runRound(
   random: Random,
   totals: Totals,
 ): Promise<string> {
-  const { cluster, databases } = stage;
-  await cluster.waitForHealthy(options.healMs);
+  const { cluster, databases, uncommitted } = stage;
+  const startMs = performance.now();
+  await cluster.waitForHealthy(
+    options.healMs,
+    stage.hosts.map(({ name }) => name),
+  );
   const before = await standing(cluster);
   const load = await Load.start(cluster, options.pauseMs);
   const workloads = await Workloads.start(cluster, proxy.config, String(totals.rounds + 1), options.pauseMs);
   const counter =
     options.mode === "quorum" ? await Counter.start(cluster, String(totals.rounds + 1), options.pauseMs) : null;
   const changes = new ConfigChanges(cluster, slowdownOf(options));
+  uncommitted?.start(before.primary);
   const stopClients = () =>
-    Promise.all([load.stop(), workloads.stop(), counter?.stop(), changes.stop(), databases?.stop()]);
+    Promise.all([
+      load.stop(),
+      workloads.stop(),
+      counter?.stop(),
+      changes.stop(),
+      databases?.stop(),
+      uncommitted?.stop(),
+    ]);
   const compares = databases !== null && totals.rounds % (roundsPerComparison * slowdownOf(options)) === 1;
   const differences = compares ? compareDuringFaults(cluster, before.primary) : [];
   const waitForClients = async () => {
@@ -75,6 +88,9 @@ async function runRound(
     await Promise.all([waitForClients(), databases?.waitForProgress()]);
     await stopClients();
     const reported = await differences;
+    await expectStreaming(cluster);
+    // This comes first, because whatever reads the rows on the primary can repair them on the standbys.
+    await uncommitted?.expectUndone().catch((error: unknown) => totals.count("anomalies", error));
     const doubtful = await dropDoubtfulDatabases(cluster);
     await judge(stage, load, workloads, totals, inflicted);
     await counter?.expectLinearizable(stage.mode.lapses).catch((error: unknown) => totals.count("anomalies", error));
@@ -98,7 +114,8 @@ async function runRound(
     const { outageMs, resumeMs } = times;
     return (
       `${before.primary} -> ${after.primary}, ${outageMs.toFixed()} ms without an acknowledgement; after the last fault ` +
-      `writes went on in ${resumeMs.toFixed()} ms, all was healthy in ${recoveryMs.toFixed()} ms`
+      `writes went on in ${resumeMs.toFixed()} ms, all was healthy in ${recoveryMs.toFixed()} ms; ` +
+      `the round took ${(performance.now() - startMs).toFixed()} ms`
     );
   } finally {
     await stopClients();
@@ -153,7 +170,12 @@ async function disturb(
   databases?.start();
   const roles = { nodes: names(cluster), primary: (await standing(cluster)).primary };
   if (family === "outages") {
-    const plan = planOutage(random, options.outages, roles, totals.faults);
+    const plan = planOutage(
+      random,
+      options.outages,
+      { ...roles, nodes: stage.hosts.map(({ name }) => name) },
+      totals.faults,
+    );
     totals.addFault(plan.outage);
     console.error(`round ${round}: ${describeOutage(plan)}`);
     await inflictOutage(stage, plan);
@@ -192,9 +214,8 @@ async function judge(
 ): Promise<void> {
   await expectStreaming(load.cluster);
   // A later re-clone would hide a difference, and so can any read on the primary. The streams are still writing.
-  await expectEqualTables(load.cluster, streams === null ? userTables : changedTables).catch((error: unknown) =>
-    totals.count("anomalies", error),
-  );
+  const [tables, statements] = streams === null ? [userTables, ""] : [changedTables, schemaStatements];
+  await expectEqualRows(load.cluster, tables, statements).catch((error: unknown) => totals.count("anomalies", error));
   const ids = await expectIdentical(load.cluster, load.table);
   const acknowledged = [...load.acknowledged, ...workloads.acknowledged];
   totals.acknowledged += acknowledged.length;
@@ -231,7 +252,7 @@ function chooseNetwork({ network, doctor, rotates, crashes, isHeavy }: ChaosOpti
 
 /** Leaves out power failures and sick disks where they are impossible. */
 function chooseDisks(options: ChaosOptions): ChaosOptions {
-  if (!hasDeviceFaults(options)) return options;
+  if (!options.hasDevices) return options;
   const problem = isInLab() ? failingDeviceProblem() : "they need network namespaces";
   if (problem === null) return options;
   console.error(`without power failures and sick disks: ${problem}`);
@@ -275,12 +296,17 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
   await stage.cluster.start();
   // The demo cluster has added a rule without flushing it.
   for (const { pgdata } of stage.cluster.nodes) appendFileSync(join(pgdata, "pg_hba.conf"), "", { flush: true });
+  if (stage.witness !== null) {
+    stage.witness.startHost();
+    await stage.cluster.waitForHealthy(options.healMs, [stage.witness.name]);
+  }
   // From here on every row counts that was acknowledged in quorum mode.
   await stage.mode.settle();
   if (options.sites && options.mode === "quorum") await preferSecondSite(stage.cluster);
   await stage.streams?.start();
   await stage.crashSeries?.start();
   await stage.databases?.prepare();
+  await stage.uncommitted?.prepare();
   if (options.isHeavy) makeHeavy(stage);
   if (options.backups) await startBackups(stage.cluster, slowdownOf(options));
   const hasRoundsLeft = () => totals.rounds < options.rounds && performance.now() < untilMs;
@@ -298,7 +324,7 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
     await proxy.stop();
   }
   await stage.streams?.finish(totals.streams);
-  await expectEqualTables(stage.cluster);
+  await expectEqualCatalogs(stage.cluster);
   await expectComparedEqual(stage.cluster);
   await stage.crashSeries?.finish();
   if (options.backups) totals.backupJobs = await expectRestorable(stage.cluster, options.healMs);
@@ -307,7 +333,7 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
 function report(
   { seed, names: nodes, mode, leaseMs, streams, doctor, json }: ChaosOptions,
   totals: Totals,
-  { generations, databases }: Stage,
+  { generations, databases, uncommitted }: Stage,
   failure: string | null,
 ): void {
   const run = { seed, nodes: nodes.length, mode, leaseMs, namespaces: isInLab(), failure };
@@ -322,6 +348,7 @@ function report(
     ...(streams && totals.streams.result),
     ...(totals.backupJobs > 0 && { backupJobs: totals.backupJobs }),
     ...(databases && { databaseChanges: databases.done }),
+    ...(uncommitted && { uncommittedTransactions: uncommitted.transactions }),
     ...(generations && { operations: generations.result }),
     ...run,
   };

@@ -8,12 +8,17 @@ import { type OutageName, outageNames } from "./power-plan.js";
 import { notWithStreams, type StreamFaultName, streamFaultNames } from "./streams/plan.js";
 
 const needDevices: readonly string[] = [...deviceFaults, "outages", ...outageNames];
-/** Another operation, a removal and the reinit that lost WAL can need are refused during an operation. */
+/** Another operation and a removal are refused during an operation, and lost WAL can need a re-clone. */
 const notWithOperation: readonly string[] = ["rollingRestart", "memberLeaves", "walLost"];
 /** The credentials are not on the disk that loses power. */
 const notWithRotation: readonly string[] = [...notWithOperation, "powerFails"];
 /** A stopped cluster also refuses a change of its mode, and a wiped disk may have the only restored copy. */
 const notWithGenerations: readonly string[] = [...notWithOperation, "modeChanges", "diskWiped"];
+
+/** These options change settings. */
+const notWithDefaults = ["lease", "streams", "backups", "crashes", "sites", "heavy", "doctor"] as const;
+/** These options need more data nodes, or know nothing of a witness. */
+const notWithWitness = ["streams", "crashes", "sites", "rotate", "restores", "upgrades", "doctor"] as const;
 
 const defaultPauseMs = 25;
 export const heavy = { flushMs: 10, rules: 2000 } as const;
@@ -22,7 +27,9 @@ export const usage = `usage: npm run chaos -- [options]
   --rounds N      rounds of faults (default 20; with --minutes: as many as fit)
   --minutes N     run for about N minutes instead
   --seed S        decides the faults (default 1); when they hit what is up to the machine
-  --nodes N       size of the cluster, 3 to 7 (default 3)
+  --nodes N       data nodes, 3 to 7 (default 3)
+  --witness       two data nodes and a witness instead; adds witnessDies
+  --defaults      change no setting of PostgreSQL or pg_replica, apart from addresses; leaves out modeChanges
   --faults N      faults per round, on different nodes, or accidents per round (default 2)
   --only LIST     comma-separated faults or families (default: failures,accidents,outages, which take turns)
                   failures: ${faultNames.join(", ")}
@@ -78,6 +85,10 @@ export interface ChaosOptions {
   readonly minutes: number | null;
   readonly seed: number;
   readonly names: readonly string[];
+  readonly hasWitness: boolean;
+  readonly keepsDefaults: boolean;
+  /** Whether each node has a block device, which can lose power, crawl or hang. */
+  readonly hasDevices: boolean;
   readonly faults: number;
   readonly only: readonly FaultName[];
   readonly accidents: readonly AccidentName[];
@@ -114,7 +125,9 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
       rounds: { type: "string" },
       minutes: { type: "string" },
       seed: { type: "string", default: "1" },
-      nodes: { type: "string", default: "3" },
+      nodes: { type: "string" },
+      witness: { type: "boolean", default: false },
+      defaults: { type: "boolean", default: false },
       faults: { type: "string", default: "2" },
       only: { type: "string" },
       streams: { type: "boolean", default: false },
@@ -144,7 +157,11 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
   if (values.help) return null;
   const minutes = values.minutes === undefined ? null : whole("minutes", values.minutes, 1, 10_000);
   const { streams, doctor } = values;
-  const leaseMs = whole("lease", values.lease ?? (doctor ? "1000" : "2000"), 500, 600_000);
+  const leaseMs = whole("lease", values.lease ?? (doctor ? "1000" : values.defaults ? "3000" : "2000"), 500, 600_000);
+  const setting = values.mode === "async" ? "mode async" : notWithDefaults.find((name) => values[name]);
+  if (values.defaults && setting !== undefined) throw new Error(`--defaults cannot be used with --${setting}`);
+  const layout = (["nodes", ...notWithWitness] as const).find((name) => values[name]);
+  if (values.witness && layout !== undefined) throw new Error(`--witness cannot be used with --${layout}`);
   const misplaced = (["confirm", "settle", "notice", "keep-going"] as const).find((name) => name in values);
   if (!doctor && misplaced !== undefined) throw new Error(`--${misplaced} needs --doctor`);
   if (doctor && streams) throw new Error("--doctor cannot be used with --streams");
@@ -187,20 +204,29 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
   if (unfit !== undefined) throw new Error(`--only ${unfit} cannot be used with --${operation ?? "streams"}`);
   const streamFaults = streamFaultNames.filter((name) => selected.includes(name) || selected.includes("streams"));
   if (streamFaults.length > 0 && !streams) throw new Error(`--only ${streamFaults.join(",")} needs --streams`);
+  if (selected.includes("witnessDies") && !values.witness) throw new Error("--only witnessDies needs --witness");
+  if (selected.includes("modeChanges") && values.defaults)
+    throw new Error("--only modeChanges cannot be used with --defaults");
+  const isUsual = (name: FaultName) =>
+    (values.sites || !name.startsWith("site")) &&
+    (values.witness || name !== "witnessDies") &&
+    !(values.defaults && name === "modeChanges");
+  const only = selected
+    .flatMap((item) => faultNames.filter((name) => item === name || (item === "failures" && isUsual(name))))
+    .filter(fits);
+  const outages = outageNames.filter((name) => selected.includes(name) || selected.includes("outages"));
+  const nodes = values.witness ? 2 : whole("nodes", values.nodes ?? "3", 3, 7);
   return {
     rounds: whole("rounds", values.rounds ?? (minutes === null && crashes === 0 ? "20" : "1000000"), 1, 1_000_000),
     minutes,
     seed: whole("seed", values.seed, 0, 4294967295),
-    names: ["a", "b", "c", "d", "e", "f", "g"].slice(0, whole("nodes", values.nodes, 3, 7)),
+    names: ["a", "b", "c", "d", "e", "f", "g"].slice(0, nodes),
+    hasWitness: values.witness,
+    keepsDefaults: values.defaults,
+    hasDevices: outages.length > 0 || only.some((name) => needDevices.includes(name) || name === "walLost"),
     faults: whole("faults", values.faults, 1, 7),
-    only: selected
-      .flatMap((item) =>
-        faultNames.filter(
-          (name) => item === name || (item === "failures" && (values.sites || !name.startsWith("site"))),
-        ),
-      )
-      .filter(fits),
-    outages: outageNames.filter((name) => selected.includes(name) || selected.includes("outages")),
+    only,
+    outages,
     changesDatabases: !doctor && !streams && operation === undefined && crashes === 0,
     streams,
     streamFaults,
@@ -229,12 +255,13 @@ export function slowdownOf({ pauseMs }: ChaosOptions): number {
   return Math.ceil(pauseMs / defaultPauseMs);
 }
 
-export function hasDeviceFaults({ only, outages }: ChaosOptions): boolean {
-  return outages.length > 0 || only.some((name) => needDevices.includes(name));
-}
-
 export function withoutDeviceFaults(options: ChaosOptions): ChaosOptions {
-  return { ...options, only: options.only.filter((name) => !needDevices.includes(name)), outages: [] };
+  return {
+    ...options,
+    only: options.only.filter((name) => !needDevices.includes(name)),
+    outages: [],
+    hasDevices: false,
+  };
 }
 
 function doctorOptions(

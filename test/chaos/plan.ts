@@ -41,6 +41,7 @@ export const faultNames = [
   "memberLeaves",
   "diskWiped",
   "walLost",
+  "witnessDies",
   ...labFaults,
 ] as const;
 export type FaultName = (typeof faultNames)[number];
@@ -52,6 +53,7 @@ export type FaultName = (typeof faultNames)[number];
 const alone: ReadonlyArray<readonly FaultName[]> = [
   ["diskWiped", "memberLeaves", "rollingRestart"],
   ["failoverPaused"],
+  ["witnessDies"],
   // The mode is changed in every node's files. A power failure takes those away, and a sick disk would block this program.
   ...deviceFaults.map((fault) => ["modeChanges", fault] as const),
 ];
@@ -61,6 +63,9 @@ const alone: ReadonlyArray<readonly FaultName[]> = [
  * guarantee does not cover a bad disk together with the failure of the node that has the other copy.
  */
 export const wholeRound: readonly FaultName[] = ["siteDies", "walLost"];
+
+/** So do these with two data nodes. The primary commits alone while its standby is away, and then has the only copy. */
+const wholeRoundOfTwo: readonly FaultName[] = [...wholeRound, "diskWiped"];
 
 /** About half of the faults outlast the lease and the failover delay, and the others only make clients wait. */
 const longestFaultMs = 12_000;
@@ -124,7 +129,7 @@ export function planRound(random: Random, { nodes, primary, count, faults, small
       seed: random.integer(0, 4294967295),
     });
   }
-  const only = plans.find(({ fault }) => wholeRound.includes(fault));
+  const only = plans.find(({ fault }) => (nodes.length === 2 ? wholeRoundOfTwo : wholeRound).includes(fault));
   return only === undefined ? plans : [{ ...only, startsAfterMs: 0 }];
 }
 

@@ -2,42 +2,43 @@
 import assert from "node:assert/strict";
 import { appendFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
-import type { DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { PowerDisk } from "../lab/power-disk.js";
 import { signal } from "../signal.js";
 import { freezeAll } from "../support/freeze.js";
 import type { OutagePlan } from "./power-plan.js";
-import type { Lab, Stage } from "./stage.js";
+import type { Host, Lab, Stage } from "./stage.js";
 
 /** Resolves when every node has been started again. */
-export async function inflictOutage({ cluster, lab }: Stage, { startsAfterMs, victims }: OutagePlan): Promise<void> {
+export async function inflictOutage({ hosts, lab }: Stage, { startsAfterMs, victims }: OutagePlan): Promise<void> {
   assert(lab !== null, "power failures need network namespaces");
   await delay(startsAfterMs);
-  const nodes = victims.map(({ node }) => cluster.node(node));
+  const hostOf = (node: string) => hosts.find(({ name }) => name === node) ?? assert.fail(`there is no host ${node}`);
+  const nodes = victims.map(({ node }) => hostOf(node));
   cutPower(lab, nodes);
   await Promise.all(
     victims.map(async ({ node, offMs, againAfterMs }) => {
-      await restartAfter(lab, cluster.node(node), offMs);
+      await restartAfter(lab, hostOf(node), offMs);
       if (againAfterMs === null) return;
       await delay(againAfterMs);
-      await failPower(lab, cluster.node(node), 0);
+      await failPower(lab, hostOf(node), 0);
     }),
   );
 }
 
-export async function failPower(lab: Lab, node: DemoNode, offMs: number): Promise<void> {
+export async function failPower(lab: Lab, node: Host, offMs: number): Promise<void> {
   cutPower(lab, [node]);
   await restartAfter(lab, node, offMs);
 }
 
 /** The processes stop first, so that none of them sees an I/O error. */
-function cutPower(lab: Lab, nodes: readonly DemoNode[]): void {
+export function cutPower(lab: Lab, nodes: readonly Host[]): void {
   freezeAll(() => nodes.flatMap(({ name }) => lab.network.processes(name)));
   PowerDisk.cut(nodes.map((node) => diskOf(lab, node)));
   for (const { logFile } of nodes) appendFileSync(logFile, `${new Date().toISOString()} the power fails\n`);
 }
 
-async function restartAfter(lab: Lab, node: DemoNode, offMs: number): Promise<void> {
+/** Call this after `cutPower`. */
+export async function restartAfter(lab: Lab, node: Host, offMs: number): Promise<void> {
   const plugIn = await lab.network.unplug(node.name);
   for (const pid of lab.network.processes(node.name)) signal(pid, "SIGKILL");
   await node.killHost();
@@ -47,7 +48,7 @@ async function restartAfter(lab: Lab, node: DemoNode, offMs: number): Promise<vo
   node.startHost();
 }
 
-export function diskOf({ disks }: Lab, { name }: DemoNode): PowerDisk {
+export function diskOf({ disks }: Lab, { name }: Host): PowerDisk {
   const disk = disks.get(name);
   assert(disk instanceof PowerDisk, `the disk of node ${name} is not a block device`);
   return disk;

@@ -3,6 +3,8 @@ import type pg from "pg";
 
 /** A regular expression for the names of the tables. */
 export const changedTables = "^ddl_";
+/** The same for the statements that change them. */
+export const schemaStatements = "ddl_";
 
 const tableCount = 3;
 const fill = (table: string, rows: number) =>

@@ -5,7 +5,7 @@ import { chmodSync, cpSync, mkdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { Random } from "../../simulation/engine/random.js";
-import type { DemoCluster, DemoHost } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoHost, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { findBindir } from "../../src/cli/node/bindir.js";
 import { serverMajor } from "../../src/cli/node/preconditions.js";
 import { createCluster } from "../harness/cluster.js";
@@ -21,15 +21,20 @@ import { Tablespace } from "../lab/tablespace.js";
 import { Volume } from "../lab/volume.js";
 import { readyToArchive } from "../support/backups.js";
 import { CrashSeries } from "./crash-series.js";
-import { DatabaseChanges } from "./database-changes.js";
+import { DatabaseChanges, tablespace as tablespaceName } from "./database-changes.js";
 import { archiveSettings } from "./doctor/server-faults.js";
 import { editAndReload, tenantRules } from "./file-edits.js";
 import { Generations } from "./generations.js";
 import { Mode } from "./mode.js";
-import { type ChaosOptions, hasDeviceFaults, heavy } from "./options.js";
+import { type ChaosOptions, heavy } from "./options.js";
 import { Rotations } from "./rotation.js";
 import { Archive } from "./streams/archive.js";
 import { Streams, streamSettings } from "./streams/streams.js";
+import { UncommittedWork } from "./uncommitted.js";
+import { Witness, witnessName } from "./witness.js";
+
+/** A data node or the witness. */
+export type Host = Pick<DemoNode, "name" | "logFile" | "startHost" | "killHost">;
 
 export interface Lab {
   readonly network: Network;
@@ -44,11 +49,17 @@ export interface Lab {
 
 export interface Stage {
   readonly cluster: DemoCluster;
+  /** Null without --witness. */
+  readonly witness: Witness | null;
+  /** The data nodes and the witness. */
+  readonly hosts: readonly Host[];
   readonly mode: Mode;
   /** Null: all on the loopback address of this machine. */
   readonly lab: Lab | null;
   /** Null in the runs that have a load or an operation of their own. */
   readonly databases: DatabaseChanges | null;
+  /** Null in the same runs. An open transaction would hold up the creation of a logical slot. */
+  readonly uncommitted: UncommittedWork | null;
   /** Null without --streams. */
   readonly streams: Streams | null;
   /** Null without --crashes. */
@@ -66,6 +77,8 @@ export interface Stage {
 
 /** Holds a cluster of some rounds, and is full within seconds of the last free byte. */
 const smallDiskMb = 1500;
+/** Room for the WAL that a server keeps with the default `max_wal_size`. */
+const defaultWalMb = 1500;
 const pollMs = 200;
 
 export async function setStage(options: ChaosOptions): Promise<Stage> {
@@ -86,30 +99,26 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
     ...(lab === null ? {} : { host: (name) => rotations?.withOwnFiles(name, hostOf(lab, name)) ?? hostOf(lab, name) }),
     moreArguments: (name) => [...(options.sites ? siteArguments(name) : []), ...(rotations?.nodeArguments(name) ?? [])],
     failoverTimeoutMs: options.leaseMs,
-    settings: {
-      log_min_error_statement: "panic",
-      ...(options.mode === "async" && { "pg_replica.synchronous": "async" }),
-      ...(options.backups && readyToArchive),
-      // With the default, no freeze of a server would last long enough to cause a failover.
-      "pg_replica.unresponsive_timeout": `${options.leaseMs}ms`,
-      // Keeps it cheap to fill every slot of every server.
-      ...(options.accidents.includes("fullConnections") || options.doctor !== null ? { max_connections: "60" } : {}),
-      ...(options.doctor !== null && archiveSettings(join(directory, "c"))),
-      ...(options.streams && streamSettings),
-      ...archive?.settings,
-      // With archiving, PostgreSQL can make a promotion wait for the summarizer.
-      ...(options.crashes > 0 && major >= 17 && { summarize_wal: "on" }),
-    },
+    keepsDefaults: options.keepsDefaults,
+    settings: options.keepsDefaults ? {} : settingsOf(options, directory, archive, major),
   });
   await rotations?.createFiles(cluster);
   const outsideAddress = lab?.network.host(outside).address ?? "127.0.0.1";
   const streams = archive && options.streams ? new Streams(cluster, archive, outsideAddress, options) : null;
+  const witness = options.hasWitness
+    ? await Witness.create(cluster, lab === null ? undefined : hostOf(lab, witnessName))
+    : null;
   return {
     cluster,
+    witness,
+    hosts: witness === null ? cluster.nodes : [...cluster.nodes, witness],
     mode: new Mode(cluster, options.mode),
     lab,
     databases: options.changesDatabases
       ? new DatabaseChanges(cluster, lab?.tablespace?.location ?? null, new Random(options.seed, 2))
+      : null,
+    uncommitted: options.changesDatabases
+      ? new UncommittedWork(cluster, lab?.tablespace ? tablespaceName : null)
       : null,
     streams,
     crashSeries: archive && options.crashes > 0 ? new CrashSeries(cluster, archive, options) : null,
@@ -133,6 +142,28 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
   };
 }
 
+function settingsOf(
+  options: ChaosOptions,
+  directory: string,
+  archive: Archive | null,
+  major: number,
+): Record<string, string> {
+  return {
+    log_min_error_statement: "panic",
+    ...(options.mode === "async" && { "pg_replica.synchronous": "async" }),
+    ...(options.backups && readyToArchive),
+    // With the default, no freeze of a server would last long enough to cause a failover.
+    "pg_replica.unresponsive_timeout": `${options.leaseMs}ms`,
+    // Keeps it cheap to fill every slot of every server.
+    ...(options.accidents.includes("fullConnections") || options.doctor !== null ? { max_connections: "60" } : {}),
+    ...(options.doctor !== null && archiveSettings(join(directory, "c"))),
+    ...(options.streams && streamSettings),
+    ...archive?.settings,
+    // With archiving, PostgreSQL can make a promotion wait for the summarizer.
+    ...(options.crashes > 0 && major >= 17 && { summarize_wal: "on" }),
+  };
+}
+
 /** Lasts for the rest of the run. A wiped node gets the rules back with its copy. */
 export function makeHeavy({ cluster, lab }: Stage): void {
   for (const node of cluster.nodes) editAndReload(node, "pg_hba.conf", (old) => [...tenantRules(heavy.rules), ...old]);
@@ -140,9 +171,10 @@ export function makeHeavy({ cluster, lab }: Stage): void {
 }
 
 async function makeLab(directory: string, options: ChaosOptions): Promise<Lab> {
-  const { names, doctor } = options;
+  const { doctor } = options;
+  const names = options.hasWitness ? [...options.names, witnessName] : options.names;
   const network = await Network.create(names);
-  const disks = await makeDisks(join(directory, "disks"), options);
+  const disks = await makeDisks(join(directory, "disks"), names, options);
   const tablespace = options.changesDatabases
     ? new Tablespace(join(directory, "tablespace"), join(directory, "disks"), names)
     : null;
@@ -158,16 +190,21 @@ async function makeLab(directory: string, options: ChaosOptions): Promise<Lab> {
   return { network, disks, tablespace, volumes, slowDisks, clocks };
 }
 
-async function makeDisks(directory: string, options: ChaosOptions): Promise<Map<string, Disk>> {
+async function makeDisks(
+  directory: string,
+  names: readonly string[],
+  options: ChaosOptions,
+): Promise<Map<string, Disk>> {
   const disks = new Map<string, Disk>();
-  for (const [index, name] of options.names.entries()) {
+  const sizeMb = options.keepsDefaults ? smallDiskMb + defaultWalMb : smallDiskMb;
+  for (const [index, name] of names.entries()) {
     const path = join(directory, name);
-    if (hasDeviceFaults(options)) disks.set(name, await PowerDisk.create(path, smallDiskMb));
+    if (options.hasDevices) disks.set(name, await PowerDisk.create(path, sizeMb));
     // Every second node: the others write to a disk that takes its time. With --doctor, any standby's disk may be full.
-    else if (index % 2 === 1 || options.doctor !== null) disks.set(name, new SmallDisk(path, smallDiskMb, account));
+    else if (index % 2 === 1 || options.doctor !== null) disks.set(name, new SmallDisk(path, sizeMb, account));
   }
   // A killed server leaves its shared memory behind, and does not recognize it if its disk returns as another device.
-  if (hasDeviceFaults(options) && !directory.startsWith("/dev/shm/"))
+  if (options.hasDevices && !directory.startsWith("/dev/shm/"))
     execFileSync("mount", ["-t", "tmpfs", "shm", "/dev/shm"]);
   return disks;
 }

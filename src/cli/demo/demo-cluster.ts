@@ -55,6 +55,8 @@ export interface DemoOptions {
   /** Default: all on this machine's loopback address. */
   readonly host?: (name: string) => DemoHost;
   readonly failoverTimeoutMs?: number;
+  /** Leaves the sizes of the cache and the WAL, and the lease, as they are after `init`. */
+  readonly keepsDefaults?: boolean;
   /** Additional settings for every server. */
   readonly settings?: Readonly<Record<string, string>>;
   /** The superuser's password; default: random. */
@@ -483,19 +485,20 @@ export class DemoCluster {
   /** The options of `init` and `join` for a node. */
   nodeArguments(node: DemoNode): string[] {
     const peers = this.nodes.map(({ name, address, raftPort }) => `${name}=${address}:${raftPort}`).join(",");
+    const { keepsDefaults, failoverTimeoutMs = 3000 } = this.#options;
     const settings = {
       unix_socket_directories: this.socketDirectory,
       "pg_replica.listen_addresses": node.address,
       // Three servers share this machine.
-      shared_buffers: "32MB",
-      max_wal_size: "256MB",
+      ...(!keepsDefaults && { shared_buffers: "32MB", max_wal_size: "256MB" }),
       ...this.#options.settings,
     };
     return [
       ...["-D", node.pgdata, "--bindir", node.host.bindir ?? this.bindir, "--node-id", node.name],
       ...["--port", String(node.port), "--raft-port", String(node.raftPort), "--http-port", String(node.httpPort)],
       ...["--listen-addresses", node.address, "--peers", peers, "--advertise-dsn", this.#dsn(node)],
-      ...["--failover-timeout-ms", String(this.#options.failoverTimeoutMs ?? 3000), "--secret-file", this.secretFile],
+      ...(keepsDefaults ? [] : ["--failover-timeout-ms", String(failoverTimeoutMs)]),
+      ...["--secret-file", this.secretFile],
       ...Object.entries(settings).flatMap(([name, value]) => ["--set", `${name}=${value}`]),
       ...(this.#options.moreArguments?.(node.name) ?? []),
     ];

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { accounts, checkBank, opening, total, transferOf } from "../../chaos/bank.js";
+import { accounts, checkBank, opening, total, transferOf } from "../../chaos/checks/bank.js";
 
 function after(ids: readonly number[]) {
   const balances = new Map(Array.from({ length: accounts }, (_, account) => [account, opening]));

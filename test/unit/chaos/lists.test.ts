@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkLists, keys, keysOf, type Lists, Readings } from "../../chaos/lists.js";
+import { checkLists, keys, keysOf, type Lists, Readings } from "../../chaos/checks/lists.js";
 
 /** Every number in each of its lists, in this order. */
 function listsOf(ids: readonly number[]): Map<number, number[]> {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { checkRealTimeOrder } from "../../chaos/checks/real-time.js";
 import type { Lapse } from "../../chaos/promise.js";
-import { checkRealTimeOrder } from "../../chaos/real-time.js";
 
 /** The commits of 2 and 3 were interrupted, and only 3 has survived. */
 const writes = [

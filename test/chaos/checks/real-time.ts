@@ -1,5 +1,5 @@
 // Checks that reads on the primary respect real-time order (invariant read-needs-lease). Pure.
-import type { Lapse } from "./promise.js";
+import type { Lapse } from "../promise.js";
 
 /** One client inserts increasing numbers, one at a time. A read returns the highest. */
 export interface CounterWrite {
