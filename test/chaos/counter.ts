@@ -1,6 +1,7 @@
 // The clients of the real-time check: one writer that follows the primary, and readers that stay where they are.
 // A commit that waits for the standbys is either terminated, or abandoned by the writer, which then sends its next request.
 import assert from "node:assert/strict";
+import type { Excuse } from "../../simulation/checks/promise/excuses.js";
 import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
@@ -74,7 +75,7 @@ export class Counter {
           perform: async (client) => {
             const sentMs = performance.now();
             const { rows } = await client.query({ name: "highest", text: `SELECT max(id) FROM ${table}` });
-            this.reads.push({ server: server.name, sentMs, value: Number(rows[0].max) });
+            this.reads.push({ server: server.name, sentMs, answeredMs: performance.now(), value: Number(rows[0].max) });
             return null;
           },
         }),
@@ -98,10 +99,11 @@ export class Counter {
     await Promise.all(this.#clients.map((client) => client.stop()));
   }
 
-  /** @throws AssertionError */
-  async expectLinearizable(lapses: readonly Lapse[]): Promise<void> {
+  /** @returns the excuse for wrong reads, if there were any @throws AssertionError */
+  async expectLinearizable(lapses: readonly Lapse[]): Promise<Excuse[]> {
     const rows = await expectSameAnswer<{ id: string }>(this.#cluster, `SELECT id FROM ${this.#table} ORDER BY 1`);
     const kept = new Set(rows.map(({ id }) => Number(id)));
     assert.deepEqual(checkRealTimeOrder(this.#writer.acknowledged, this.reads, kept, lapses), []);
+    return checkRealTimeOrder(this.#writer.acknowledged, this.reads, kept, []).length === 0 ? [] : ["leftQuorumMode"];
   }
 }

@@ -74,7 +74,8 @@ export class DatabaseChanges {
 
   /**
    * A copy of files turns a rewind into a re-clone, so only every second round has any.
-   * @param onlyWrites for a network that would take minutes to carry a database, or files that pg_basebackup cannot read
+   * @param onlyWrites for a network that would take minutes to carry a database, files that pg_basebackup cannot read, or a
+   *   round that must decide itself when there is a checkpoint
    */
   start(onlyWrites = false): void {
     this.#onlyWrites = onlyWrites;

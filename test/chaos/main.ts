@@ -82,7 +82,7 @@ async function runRound(
     const { overMs, modeChanged, inflicted } = await disturb(stage, options, random, totals, waitForClients);
     // A later change would repair a node that had failed to catch up by itself.
     void changes.stop();
-    await waitForHealthyDespiteDoubts(cluster, options.healMs);
+    totals.excuse(await waitForHealthyDespiteDoubts(cluster, options.healMs));
     const recoveryMs = performance.now() - overMs;
     if (modeChanged) await stage.mode.restore();
     await Promise.all([waitForClients(), databases?.waitForProgress()]);
@@ -92,8 +92,13 @@ async function runRound(
     // This comes first, because whatever reads the rows on the primary can repair them on the standbys.
     await uncommitted?.expectUndone().catch((error: unknown) => totals.count("anomalies", error));
     const doubtful = await dropDoubtfulDatabases(cluster);
+    if (doubtful.size > 0) totals.excuse(["postgresReplaysWrongly"]);
     await judge(stage, load, workloads, totals, inflicted);
-    await counter?.expectLinearizable(stage.mode.lapses).catch((error: unknown) => totals.count("anomalies", error));
+    totals.excuse(
+      (await counter
+        ?.expectLinearizable(stage.mode.lapses)
+        .catch((error: unknown) => totals.count("anomalies", error))) ?? [],
+    );
     const alarms = reported.filter(({ database }) => !doubtful.has(database));
     assert.deepEqual(alarms, [], "pg_replica compare has raised a false alarm");
     await changes.expectConverged(options.healMs);
@@ -167,7 +172,6 @@ async function disturb(
     if (kills) totals.crashes.expect("kill", names(cluster));
     return { overMs: await inflictAccidents(stage, plan, waitForClients, options), modeChanged: false };
   }
-  databases?.start();
   const roles = { nodes: names(cluster), primary: (await standing(cluster)).primary };
   if (family === "outages") {
     const plan = planOutage(
@@ -178,6 +182,7 @@ async function disturb(
     );
     totals.addFault(plan.outage);
     console.error(`round ${round}: ${describeOutage(plan)}`);
+    databases?.start();
     await inflictOutage(stage, plan);
     return { overMs: performance.now(), modeChanged: false, inflicted: ["powerFails"] };
   }
@@ -193,6 +198,7 @@ async function disturb(
     if (fault === "fullDisk" || fault === "walLost") totals.crashes.expect(fault, [node]);
   }
   console.error(`round ${round}: ${describePlan(plans)}`);
+  databases?.start(plans.some(({ fault }) => fault === "walLost"));
   await ((stage.rotations ?? stage.generations)?.during(() => inflict(stage, plans)) ?? inflict(stage, plans));
   const inflicted = plans.map(({ fault }) => fault);
   return { overMs: performance.now(), modeChanged: inflicted.includes("modeChanges"), inflicted };
@@ -228,12 +234,14 @@ async function judge(
     .then(async () => {
       const { acknowledged, indeterminate } = load;
       for (const outcome of [{ acknowledged, indeterminate, there: ids }, ...(await workloads.outcomes())]) {
-        expectKept(outcome, mayLose);
+        totals.excuse(expectKept(outcome, mayLose, mode.excuse));
       }
     })
     .catch((error: unknown) => totals.count("lost", error));
-  await workloads.expectConsistent(mayLose).catch((error: unknown) => totals.count("anomalies", error));
-  await streams?.endRound(totals.streams, (outcome) => expectKept(outcome, mayLose));
+  totals.excuse(
+    await workloads.expectConsistent(mayLose, mode.excuse).catch((error: unknown) => totals.count("anomalies", error)),
+  );
+  await streams?.endRound(totals.streams, (outcome) => totals.excuse(expectKept(outcome, mayLose, mode.excuse)));
 }
 
 /** Re-executes this program inside namespaces if they are available. */
@@ -338,8 +346,8 @@ function report(
 ): void {
   const run = { seed, nodes: nodes.length, mode, leaseMs, namespaces: isInLab(), failure };
   if (doctor !== null) {
-    const { rounds, acknowledged, crashes, fullCopies } = totals.result;
-    const result = { rounds, ...totals.verdicts.result, acknowledged, crashes, fullCopies, ...run };
+    const { rounds, acknowledged, crashes, fullCopies, excuses } = totals.result;
+    const result = { rounds, ...totals.verdicts.result, acknowledged, crashes, fullCopies, excuses, ...run };
     console.log(json ? JSON.stringify(result) : totals.verdicts.describe());
     return;
   }
@@ -360,6 +368,8 @@ function report(
         `${result.anomalies} anomalies, ${result.crashes} crashes, ${result.fullCopies} full copies, ${result.configChanges} configuration changes; ` +
         `longest time without an acknowledgement ${result.longestOutageMs} ms`,
     );
+    const excused = Object.entries(result.excuses).map(([excuse, count]) => `${excuse} ${count} times`);
+    console.log(`excuses: ${excused.join(", ") || "none"}`);
     if (streams) console.log(`${result.streamErrors} stream errors, ${result.resynchronizations} resynchronizations`);
     for (const { round, node, cause } of result.fullCopyCauses) {
       console.log(`full copy on node ${node} in round ${round}: ${cause}`);

@@ -1,5 +1,6 @@
 // The mode of a running cluster, as operators change it, and when its promise lapsed meanwhile.
 
+import type { Excuse } from "../../simulation/checks/promise/excuses.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { waitFor } from "../harness/wait.js";
 import { names } from "../support/checks.js";
@@ -20,6 +21,11 @@ export class Mode {
   constructor(cluster: DemoCluster, usual: ModeName) {
     this.#cluster = cluster;
     this.usual = usual;
+  }
+
+  /** Why a lapse allows a loss. */
+  get excuse(): Excuse {
+    return this.usual === "async" ? "asynchronousMode" : "leftQuorumMode";
   }
 
   get lapses(): readonly Lapse[] {

@@ -1,5 +1,5 @@
 // Which acknowledged transactions must be there, given the mode, its changes and the faults of a round. Pure.
-import { compareTokens, parseToken } from "../../src/control/values/token.js";
+import type { Excuse } from "../../simulation/checks/promise/excuses.js";
 import { expectRows } from "../support/checks.js";
 import type { Acknowledged } from "../support/session-writer.js";
 import type { FaultName } from "./plan.js";
@@ -10,7 +10,7 @@ export interface Lapse {
   readonly toMs: number;
 }
 
-/** These leave every host, disk and agent running and connected, and end well within `crash_recovery_timeout`. */
+/** These leave every host, disk and agent running and connected, so the last commits can still be fetched. */
 const healthyHostFaults: ReadonlySet<FaultName> = new Set([
   "serverDies",
   "serverFreezes",
@@ -39,7 +39,7 @@ export function lossAllowed(
     return next !== undefined && lapses.some(({ fromMs, toMs }) => fromMs <= next.firstMs && toMs >= lastMs);
   });
   const newest = tenures[last];
-  return (token) => newest !== undefined && compareTokens(parseToken(token), parseToken(newest.token)) <= 0;
+  return (token) => newest !== undefined && compareTokens(token, newest.token) <= 0;
 }
 
 /** What clients know, and what is there. */
@@ -49,12 +49,17 @@ export interface Outcome {
   readonly there: ReadonlySet<number>;
 }
 
-/** @throws AssertionError */
-export function expectKept({ acknowledged, indeterminate, there }: Outcome, mayLose: (token: string) => boolean): void {
+/** @returns `excuse` if rows are gone that `mayLose` allows @throws AssertionError */
+export function expectKept(
+  { acknowledged, indeterminate, there }: Outcome,
+  mayLose: (token: string) => boolean,
+  excuse: Excuse,
+): Excuse[] {
   expectRows({ acknowledged, indeterminate }, there, "unreplicated");
   const promised = acknowledged.filter(({ token }) => !mayLose(token));
   const others = acknowledged.filter(({ token }) => mayLose(token)).map(({ id }) => id);
   expectRows({ acknowledged: promised, indeterminate: [...indeterminate, ...others] }, there, "none");
+  return others.every((id) => there.has(id)) ? [] : [excuse];
 }
 
 interface Tenure {
@@ -70,5 +75,11 @@ function tenuresOf(acknowledged: readonly Acknowledged[]): Tenure[] {
     const { firstMs, lastMs } = tenures.get(token) ?? { firstMs: ackedMs, lastMs: ackedMs };
     tenures.set(token, { token, firstMs: Math.min(firstMs, ackedMs), lastMs: Math.max(lastMs, ackedMs) });
   }
-  return [...tenures.values()].sort((a, b) => compareTokens(parseToken(a.token), parseToken(b.token)));
+  return [...tenures.values()].sort((a, b) => compareTokens(a.token, b.token));
+}
+
+/** Clients see a token as two numbers with a dot between them. */
+function compareTokens(a: string, b: string): number {
+  const [[termA = 0, indexA = 0], [termB = 0, indexB = 0]] = [a.split(".").map(Number), b.split(".").map(Number)];
+  return termA - termB || indexA - indexB;
 }

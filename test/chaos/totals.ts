@@ -1,4 +1,5 @@
 // What a run has seen, added up.
+import type { Excuse } from "../../simulation/checks/promise/excuses.js";
 import type { AccidentName } from "./accident-plan.js";
 import { Crashes } from "./crashes.js";
 import { Verdicts } from "./doctor/verdicts.js";
@@ -26,6 +27,8 @@ export class StreamTotals {
   readonly resynchronizations: string[] = [];
   /** The number of rows in each stream's last comparison. */
   readonly rows: Record<string, number> = {};
+
+  constructor(readonly excuse: (excuses: readonly Excuse[]) => void) {}
 
   get result() {
     const { errors, resynchronizations } = this;
@@ -60,15 +63,21 @@ export class Totals {
   /** Rounds in which a client saw what can not be: half a transfer, a list in another order, something that is gone. */
   anomalies = 0;
   readonly faults: Partial<Record<AnyFault, number>> = {};
+  /** How often a check has let something pass. */
+  readonly excuses: Partial<Record<Excuse, number>> = {};
   readonly fullCopies = new FullCopies();
   readonly crashes = new Crashes();
-  readonly streams = new StreamTotals();
+  readonly streams = new StreamTotals((excuses) => this.excuse(excuses));
   readonly verdicts = new Verdicts();
   readonly #times: Times[] = [];
 
   count(what: "lost" | "overlaps" | "anomalies", error: unknown): never {
     this[what]++;
     throw error;
+  }
+
+  excuse(excuses: readonly Excuse[]): void {
+    for (const excuse of excuses) this.excuses[excuse] = (this.excuses[excuse] ?? 0) + 1;
   }
 
   addFault(fault: AnyFault): void {
@@ -93,6 +102,7 @@ export class Totals {
       indeterminate,
       promotions,
       faults,
+      excuses: this.excuses,
       configChanges: this.configChanges,
       schemaChanges: this.schemaChanges,
       proxiedCommits: this.proxiedCommits,

@@ -110,6 +110,11 @@ export class UncommittedWork {
   }
 
   async #waitForReplay(): Promise<void> {
-    await waitFor("every standby to replay the WAL", async () => (await standbysBehind(this.#cluster)) || true);
+    await waitFor(
+      "every standby to replay the WAL",
+      async () => (await standbysBehind(this.#cluster)) || true,
+      60_000,
+      200,
+    );
   }
 }

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import pg from "pg";
+import type { Excuse } from "../../simulation/checks/promise/excuses.js";
 import { ClusterWriter, NotCommitted, withClient } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
@@ -21,6 +22,7 @@ const lockTimeoutMs = 800;
 const clientsEach = 2;
 const idsPerClient = 1_000_000_000;
 const tokenQuery = "(pg_replica.lease()).token";
+const oldestToken = "0.0";
 
 type Writer = ClusterWriter | ProxiedWriter;
 
@@ -109,8 +111,12 @@ export class Workloads {
     ];
   }
 
-  /** @param mayLose whether the end of what was acknowledged under a token may be gone @throws AssertionError with each violation */
-  async expectConsistent(mayLose: (token: string) => boolean): Promise<void> {
+  /**
+   * @param mayLose whether the end of what was acknowledged under a token may be gone
+   * @returns `excuse` if a client has read something that is gone
+   * @throws AssertionError with each violation
+   */
+  async expectConsistent(mayLose: (token: string) => boolean, excuse: Excuse): Promise<Excuse[]> {
     const balances = await this.#answer<{ id: number; balance: string }>("SELECT id, balance FROM accounts");
     const bank = checkBank(
       this.#seenTotals,
@@ -118,8 +124,9 @@ export class Workloads {
       await this.#transfersMade(),
     );
     const appended = acknowledgedBy(this.#appenders);
-    const lists = checkLists(await this.#lists(), appended, this.#readings.lists, mayLose);
-    assert.deepEqual([...bank, ...lists], []);
+    const [lists, seen] = [await this.#lists(), this.#readings.lists];
+    assert.deepEqual([...bank, ...checkLists(lists, appended, seen, mayLose)], []);
+    return checkLists(lists, appended, seen, () => false).length === 0 ? [] : [excuse];
   }
 
   async #transfersMade() {
@@ -210,14 +217,14 @@ export class Workloads {
     return token;
   };
 
-  /** A server that still shows what it has after its lease is not believed: docs/concepts/guarantees.md. */
+  /** The session began on a writable primary, so every answer counts, also that of a server without a valid token. */
   readonly #read: Perform = async (client, _id, server) => {
-    const { rows } = await client.query<{ key: number; items: string; token: string; writable: boolean }>({
+    const { rows } = await client.query<{ key: number; items: string; token: string | null; fenced: boolean }>({
       name: "read",
-      text: `SELECT key, items::text, ${tokenQuery}, NOT (pg_replica.lease()).fenced AS writable FROM lists_${this.#suffix}`,
+      text: `SELECT key, items::text, ${tokenQuery}, (pg_replica.lease()).fenced FROM lists_${this.#suffix}`,
     });
-    for (const { key, items, token, writable } of rows) {
-      if (writable) this.#readings.add({ server, token, key, items });
+    for (const { key, items, token, fenced } of rows) {
+      this.#readings.add({ server, token: fenced || token === null ? oldestToken : token, key, items });
     }
     return null;
   };

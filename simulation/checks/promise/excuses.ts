@@ -24,6 +24,9 @@ export const excuses = {
     guarantee:
       "Such a node is promoted only if it is the only data node or an operator accepts the loss, and it can then have wrong rows.",
   },
+  postgresReplaysWrongly: {
+    guarantee: "A standby can differ from the primary, and promoting it makes the difference permanent.",
+  },
 } as const satisfies Record<string, { readonly guarantee: string }>;
 
 export type Excuse = keyof typeof excuses;

@@ -103,6 +103,8 @@ async function playRound(run: Run, plan: DoctorPlan, kept: readonly number[]): P
   await undoAll(cluster, caused, options.healMs);
   await waitUntilWhole(run);
   const rows = await expectDataEverywhere(cluster, required());
+  const there = new Set(rows);
+  if (load.acknowledged.some(({ id }) => !there.has(id))) totals.excuse(["asynchronousMode"]);
   totals.acknowledged += load.acknowledged.length;
   const since = (atMs: number) => (performance.now() - atMs).toFixed();
   console.error(`  whole again after ${since(overMs)} ms; the round took ${since(startMs)} ms`);

@@ -1,4 +1,5 @@
 // Compares what a stream delivered with its source, and decides what the mode allows. Pure.
+import type { Excuse } from "../../../simulation/checks/promise/excuses.js";
 import type { ModeName } from "../mode.js";
 
 export interface Rows {
@@ -68,6 +69,8 @@ export interface DeliveryVerdict {
   readonly errors: readonly string[];
   /** Why the receiver must start again from a new copy, or null. */
   readonly resynchronize: string | null;
+  /** Why a gap, or a row that the source lacks, is no error. */
+  readonly excuse?: Excuse;
 }
 
 export function judgeDelivery(delivery: Delivery, mode: ModeName): DeliveryVerdict {
@@ -77,17 +80,22 @@ export function judgeDelivery(delivery: Delivery, mode: ModeName): DeliveryVerdi
     if (told !== null) return judgeReportedGap(told, mode);
     return { errors: [stoppedBy === "" ? "stopped without an error" : `stopped: ${stoppedBy}`], resynchronize: null };
   }
+  const mayKeepLostRows = isOutbound && mode === "async" && difference.extra.length > 0;
   const errors = describeDifference({
     missing: difference.missing,
     repeated: mayRepeat ? [] : difference.repeated,
-    extra: isOutbound && mode === "async" ? [] : difference.extra,
+    extra: mayKeepLostRows ? [] : difference.extra,
   });
   if (errors.length > 0 && notice !== null) return judgeReportedGap(notice, mode);
-  return { errors: errors.map((error) => `without an error or a notice, ${error}`), resynchronize: null };
+  return {
+    errors: errors.map((error) => `without an error or a notice, ${error}`),
+    resynchronize: null,
+    ...(mayKeepLostRows && { excuse: "asynchronousMode" }),
+  };
 }
 
 export function judgeReportedGap(report: string, mode: ModeName): DeliveryVerdict {
   return mode === "async"
-    ? { errors: [], resynchronize: report }
+    ? { errors: [], resynchronize: report, excuse: "asynchronousMode" }
     : { errors: [`has a gap in quorum mode: ${report}`], resynchronize: null };
 }

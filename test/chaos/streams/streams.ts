@@ -202,6 +202,7 @@ export class Streams {
 
   async #settle(totals: StreamTotals, name: string, verdict: DeliveryVerdict, resynchronize: () => Promise<void>) {
     totals.errors.push(...verdict.errors.map((error) => `${name}: ${error}`));
+    if (verdict.excuse !== undefined) totals.excuse([verdict.excuse]);
     if (verdict.resynchronize === null) return;
     console.error(`  resynchronizing ${name}: ${verdict.resynchronize}`);
     totals.resynchronizations.push(`${name}: ${verdict.resynchronize}`);

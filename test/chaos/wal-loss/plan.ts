@@ -22,6 +22,8 @@ export interface WalLossPlan {
   readonly damage: DamageKind;
   /** Whether the last checkpoint is in the damaged part. */
   readonly losesCheckpoint: boolean;
+  /** Whether the victim has written pages that depend on the damaged part. Such pages can also reveal the damage. */
+  readonly writesPages: boolean;
   /** The standbys that receive nothing of the damaged part. If that is all of them, no commit in it is acknowledged. */
   readonly lagging: readonly string[];
   /** The nodes with a sound disk that may have commits which the lagging standbys lack. */
@@ -64,6 +66,7 @@ export function planWalLoss(random: Random, scene: WalLossScene): WalLossPlan {
     offMs: random.chance(0.6) ? random.integer(0, 500) : random.integer(500, 9000),
     slow: isSlow ? (slow.length > 0 ? slow : [victim]) : [],
     slowMs: random.integer(22_000, 28_000),
+    writesPages: random.chance(hitsPrimary ? 0.75 : 0.3),
   };
 }
 
@@ -83,6 +86,7 @@ export function describeWalLoss(plan: WalLossPlan): string {
   const { victim, damage, lagging, reconnectsMs, crash, offMs, slow, slowMs } = plan;
   return [
     `the WAL of ${victim} is ${damage}${plan.losesCheckpoint ? " with its checkpoint" : ""}`,
+    ...(plan.writesPages ? ["its pages are ahead"] : []),
     ...(lagging.length > 0 ? [`${lagging.join(" and ")} behind`] : []),
     ...(reconnectsMs === null ? [] : [`the streams reconnect for ${reconnectsMs} ms`]),
     crash === "postmasterDies" ? crash : `${crash} for ${offMs} ms`,

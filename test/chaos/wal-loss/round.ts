@@ -60,15 +60,21 @@ async function checkpointBeforeDamage(cluster: DemoCluster, primary: string, pla
   await waitFor(
     `${plan.victim} to replay the checkpoint`,
     async () => plan.victim === primary || (await standbysBehind(cluster)) || true,
+    recoveryMs,
+    200,
   );
 }
 
-/** Makes the victim write pages whose WAL it is about to lose. */
+/** Lets the WAL grow that the victim is about to lose, and makes the victim write the pages and the checkpoint of the plan. */
 async function writeAheadOfLoss({ cluster, uncommitted }: Stage, primary: string, plan: WalLossPlan): Promise<void> {
-  const [file] = await Promise.all([uncommitted?.writeReservedTable(primary), delay(plan.growsMs)]);
+  const [file] = await Promise.all([
+    plan.writesPages ? uncommitted?.writeReservedTable(primary) : undefined,
+    delay(plan.growsMs),
+  ]);
   if (plan.losesCheckpoint) await ask(cluster, primary, "CHECKPOINT");
   // On a standby, this writes every page that has been replayed.
-  if (plan.victim !== primary) await ask(cluster, plan.victim, "CHECKPOINT");
+  if (plan.victim !== primary && (plan.writesPages || plan.losesCheckpoint))
+    await ask(cluster, plan.victim, "CHECKPOINT");
   if (file !== undefined) flush(join(cluster.node(plan.victim).pgdata, file));
 }
 

@@ -28,6 +28,19 @@ test("restores and upgrades leave out the faults that a stopped cluster refuses"
   assert.throws(() => readOptions(["--upgrades", "--rotate"]), /--rotate cannot be used with --upgrades/);
 });
 
+test("--witness means two data nodes, and only then can a witness die", () => {
+  const options = readOptions(["--witness"]);
+  assert.deepEqual([options?.names, options?.only.includes("witnessDies")], [["a", "b"], true]);
+  assert.equal(readOptions([])?.only.includes("witnessDies"), false);
+  assert.throws(() => readOptions(["--witness", "--nodes", "3"]), /--witness cannot be used with --nodes/);
+});
+
+test("--defaults refuses or leaves out whatever changes a setting", () => {
+  assert.equal(readOptions(["--defaults"])?.only.includes("modeChanges"), false);
+  assert.throws(() => readOptions(["--defaults", "--lease", "1000"]), /--defaults cannot be used with --lease/);
+  assert.throws(() => readOptions(["--defaults", "--mode", "async"]), /--defaults cannot be used with --mode async/);
+});
+
 test("--help starts no run", () => {
   assert.equal(readOptions(["--help"]), null);
 });

@@ -53,6 +53,14 @@ test("a disk loses WAL only in a round without other faults", () => {
   assert.deepEqual([...new Set(sizes)], [1]);
 });
 
+test("with two data nodes, a disk is wiped only in a round without other faults", () => {
+  const random = new Random(9, 0);
+  const two: Round = { ...round, nodes: ["a", "b"], faults: ["diskWiped", "hostDies"] };
+  const rounds = Array.from({ length: 100 }, () => planRound(random, two));
+  const sizes = rounds.filter((plans) => plans.some(({ fault }) => fault === "diskWiped")).map(({ length }) => length);
+  assert.deepEqual([...new Set(sizes)], [1]);
+});
+
 test("a round has each cluster-wide fault at most once, and never removes the primary", () => {
   const random = new Random(7, 0);
   for (let at = 0; at < 500; at++) {

@@ -48,10 +48,11 @@ test("a lost row is a violation under the guarantee, and otherwise only a primar
         there: new Set(all.filter((row) => !gone.includes(row)).map(({ id }) => id)),
       },
       mayLose,
+      "asynchronousMode",
     );
   const firstOnly = (token: string) => token === "1.5";
-  check([], () => false)();
-  check(first.slice(-2), firstOnly)();
+  assert.deepEqual(check([], firstOnly)(), []);
+  assert.deepEqual(check(first.slice(-2), firstOnly)(), ["asynchronousMode"]);
   assert.throws(check(second.slice(-2), firstOnly), /2 are gone/);
   assert.throws(check(first.slice(2, 4), firstOnly), /later ones are there/);
 });

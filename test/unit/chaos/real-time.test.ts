@@ -9,7 +9,7 @@ const writes = [
   { id: 4, ackedMs: 400 },
 ];
 const check = (sentMs: number, value: number, lapses: Lapse[] = []) =>
-  checkRealTimeOrder(writes, [{ server: "a", sentMs, value }], new Set([1, 3, 4]), lapses);
+  checkRealTimeOrder(writes, [{ server: "a", sentMs, answeredMs: sentMs + 5, value }], new Set([1, 3, 4]), lapses);
 
 test("a read may return the last acknowledged number, or a later one that survives", () => {
   assert.deepEqual([check(50, 0), check(399, 1), check(200, 3), check(399, 4), check(500, 4)].flat(), []);
@@ -25,7 +25,9 @@ test("a read of a number that is gone at the end is reported", () => {
   assert.deepEqual(check(300, 2), ["a read on a returned 2, which was lost afterwards"]);
 });
 
-test("only what follows the last period without quorum mode is judged", () => {
-  assert.deepEqual(check(450, 2, [{ fromMs: 460, toMs: 470 }]), []);
+test("a period without quorum mode excuses the loss of what was read before, and a stale read only during it", () => {
+  assert.deepEqual(check(300, 2, [{ fromMs: 460, toMs: 470 }]), []);
+  assert.deepEqual(check(450, 1, [{ fromMs: 452, toMs: 470 }]), []);
+  assert.match(check(450, 1, [{ fromMs: 460, toMs: 470 }]).join(), /although 4 had been acknowledged/);
   assert.equal(check(450, 1, [{ fromMs: 0, toMs: 10 }]).length, 1);
 });

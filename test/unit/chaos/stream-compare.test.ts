@@ -36,7 +36,11 @@ test("a gap that history or an error reports is allowed only in asynchronous mod
     [delivery([1], { stoppedBy: refusal }), refusal],
   ] as const;
   for (const [reported, reason] of cases) {
-    assert.deepEqual(judgeDelivery(reported, "async"), { errors: [], resynchronize: reason });
+    assert.deepEqual(judgeDelivery(reported, "async"), {
+      errors: [],
+      resynchronize: reason,
+      excuse: "asynchronousMode",
+    });
     assert.deepEqual(judgeDelivery(reported, "quorum").errors, [`has a gap in quorum mode: ${reason}`]);
   }
 });
@@ -56,7 +60,7 @@ test("a repeated row is an error only for a receiver that tracks its position", 
 
 test("a row that the source lacks is allowed only if the source is an asynchronous cluster", () => {
   const extra = /1 rows are not in the source: 9/;
-  assert.deepEqual(judgeDelivery(delivery([1, 2, 3, 9]), "async"), clean);
+  assert.deepEqual(judgeDelivery(delivery([1, 2, 3, 9]), "async"), { ...clean, excuse: "asynchronousMode" });
   assert.match(judgeDelivery(delivery([1, 2, 3, 9]), "quorum").errors.join(), extra);
   assert.match(judgeDelivery(delivery([1, 2, 3, 9], { isOutbound: false }), "async").errors.join(), extra);
 });
