@@ -56,12 +56,12 @@ async function runRound(
     stage.hosts.map(({ name }) => name),
   );
   const before = await standing(cluster);
+  uncommitted?.start(before.primary);
   const load = await Load.start(cluster, options.pauseMs);
   const workloads = await Workloads.start(cluster, proxy.config, String(totals.rounds + 1), options.pauseMs);
   const counter =
     options.mode === "quorum" ? await Counter.start(cluster, String(totals.rounds + 1), options.pauseMs) : null;
   const changes = new ConfigChanges(cluster, slowdownOf(options));
-  uncommitted?.start(before.primary);
   const stopClients = () =>
     Promise.all([
       load.stop(),

@@ -11,6 +11,7 @@ test("four rounds of failures, operator accidents and power failures on five hos
   assert.deepEqual({ lost, overlaps, anomalies, failure }, held, log);
   assert(Number(rounds) >= 2, "the run must include a round of accidents and a round of failures");
   assert(Number(result.schemaChanges) > 0, "the load must include DDL");
+  assert(Number(result.uncommittedTransactions) > 0, "the load must include work that never commits");
   assert(Number(result.proxiedCommits) > 0, "the load must also use the local proxy");
   assert(
     Object.values(result.databaseChanges as object).some((count) => count > 0),
