@@ -56,6 +56,25 @@ export async function scanRecords(pages: Pages, address: bigint, until?: bigint)
   };
 }
 
+/** True if the byte at `position` belongs to a complete and valid record, or to a page header that such a record needs. */
+export async function isInSoundRecord(pages: Pages, position: bigint): Promise<boolean> {
+  const { pageBytes, segmentBytes } = pages;
+  const dataStart = (page: bigint) => page + BigInt(pageHeaderBytes(page, segmentBytes));
+  let address = position - (position % pageBytes);
+  const wanted = position < dataStart(address) ? dataStart(address) : position;
+  // Go back to the page in which that record begins.
+  for (; ; address -= pageBytes) {
+    const page = await pages.read(address, Number(pageBytes));
+    if (page === null) return false;
+    const firstRecord = dataStart(address) + BigInt(continuedBytes(page));
+    if (firstRecord <= wanted && firstRecord < address + pageBytes) break;
+  }
+  const scan = new Scan(pages, true);
+  const hasPassed = () => (scan.records.end ?? 0n) > wanted;
+  for (let at: bigint | null = address; at !== null && !hasPassed();) at = await scan.through(at);
+  return hasPassed();
+}
+
 /** Reads the first bytes of records. Checksums are left to replay. */
 export interface Visitor {
   /** Records of resource managers with a higher ID may be skipped. */

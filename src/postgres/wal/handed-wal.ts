@@ -1,6 +1,7 @@
 /**
  * Writes WAL from a crashed primary's agent into a running standby's pg_wal. Like a WAL receiver, it writes each byte at
- * its own offset and changes nothing else, so repeating or overlapping a write is harmless.
+ * its own offset and changes nothing else, so repeating or overlapping a write is harmless. It never changes a valid record,
+ * which a restarted standby can have beyond its known position, because the source's disk may be the faulty one.
  *
  * The server does not know of this WAL until its startup process looks again, and meanwhile seems to have replayed
  * everything. A note in the state directory tells the next agent so. It need not be durable, because a server that
@@ -10,12 +11,12 @@ import { constants } from "node:fs";
 import { type FileHandle, link, open, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import type { Lsn } from "../../control/values/lsn.js";
-import { compareLsn, parseLsn } from "../../control/values/lsn.js";
+import { compareLsn, formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { absentIsNull, realDisk } from "../../storage/disk.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import type { ServerContext } from "../config/configure.js";
 import { ServerError } from "../errors.js";
-import { Pages } from "../formats/record-scan.js";
+import { isInSoundRecord, Pages } from "../formats/record-scan.js";
 import { timelineOf } from "../formats/wal-chain.js";
 import { controlFile } from "./wal-end.js";
 
@@ -65,6 +66,11 @@ export class HandedWal {
     if (names.some((name) => timelineOf(name) > timeline))
       throw new ServerError("SERVER_STATE", `this server already knows of a timeline after ${timeline}`);
     const pages = new Pages(this.#pgdata, control, timeline);
+    const conflict = await firstDifference(pages, parseLsn(fromLsn), bytes);
+    if (conflict !== null && (await isInSoundRecord(pages, conflict))) {
+      const message = `the WAL that arrived is damaged, because this server has a different, valid record at ${formatLsn(conflict)}`;
+      throw new ServerError("SERVER_STATE", message);
+    }
     await this.#remember({ timeline, endLsn });
     for (let done = 0; done < bytes.length;) {
       const at = parseLsn(fromLsn) + BigInt(done);
@@ -138,4 +144,19 @@ export class HandedWal {
     const status = setting?.mode === "always" ? "ready" : "done";
     await writeFile(join(this.#pgdata, "pg_wal", "archive_status", `${name}.${status}`), "", { mode: 0o640 });
   }
+}
+
+/** Returns where `bytes` first differ from the written pages at `from`, or null if they only repeat or extend them. */
+async function firstDifference(pages: Pages, from: bigint, bytes: Uint8Array): Promise<bigint | null> {
+  for (let done = 0; done < bytes.length;) {
+    const at = from + BigInt(done);
+    const offset = Number(at % pages.pageBytes);
+    const page = await pages.read(at - BigInt(offset));
+    if (page === null) break;
+    const theirs = bytes.subarray(done, done + page.byteLength - offset);
+    const ours = Buffer.from(page.buffer, page.byteOffset + offset, theirs.length);
+    if (!ours.equals(theirs)) return at + BigInt(ours.findIndex((byte, index) => byte !== theirs[index]));
+    done += theirs.length;
+  }
+  return null;
 }

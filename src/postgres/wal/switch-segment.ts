@@ -22,6 +22,8 @@ import {
 
 /** XLOG_BLCKSZ. */
 export const pageBytes = 8192;
+/** The smallest unit that a disk writes or loses. */
+const sectorBytes = 512;
 const chunkBytes = 1 << 20;
 
 /**
@@ -134,11 +136,24 @@ function fill(ours: Buffer, theirs: Buffer): boolean {
   let isChanged = false;
   for (let at = 0; at < ours.length; at += pageBytes) {
     const [page, whole] = [ours.subarray(at, at + pageBytes), theirs.subarray(at, at + pageBytes)];
-    if (page.equals(whole) || page.some((byte, index) => byte !== 0 && byte !== whole[index])) continue;
+    if (page.equals(whole) || !isPartOf(page, whole)) continue;
     whole.copy(page);
     isChanged = true;
   }
   return isChanged;
+}
+
+/**
+ * True if each sector of `page` has the beginning of that sector of `whole`, and then only zeros. A zero in the midst of other
+ * data is no gap. It was written, so it is the parent's file that is damaged.
+ */
+function isPartOf(page: Buffer, whole: Buffer): boolean {
+  for (let at = 0; at < page.length; at += sectorBytes) {
+    const sector = page.subarray(at, at + sectorBytes);
+    const written = sector.subarray(0, sector.findLastIndex((byte) => byte !== 0) + 1);
+    if (!written.equals(whole.subarray(at, at + written.length))) return false;
+  }
+  return true;
 }
 
 function write(to: number, bytes: Buffer, start: number): void {

@@ -23,6 +23,7 @@ import { own } from "../../harness/installation.js";
 import { childPids } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
+import { damages, damageWal, pageBytes } from "../../support/damaged-wal.js";
 import { type ControlledServer, caughtUp, ServerGroup } from "./servers.js";
 
 const segmentBytes = 16n * 1024n * 1024n;
@@ -194,4 +195,28 @@ test("a primary that crashed within a record of several segments follows its suc
   await former.follow({ ...target, forks: [{ lsn: endLsn, from: 1, to: 2 }] });
   await primary.waitForTrue("(SELECT count(*) FROM t) = 5");
   assert.doesNotMatch(primary.log(), /PANIC/);
+});
+
+test("handed WAL does not replace a valid record, but does replace a damaged one", async (t) => {
+  const { primary, standby, local, from } = await pair(t);
+  await primary.query("INSERT INTO t SELECT 'a row' FROM generate_series(1, 1000)");
+  await primary.killAll();
+  await sendWal(primary, local, from);
+  const pathOn = ({ pgdata }: ControlledServer) => join(pgdata, "pg_wal", nameAt(from));
+  const sound = readFileSync(pathOn(standby));
+  const lastRow = sound.lastIndexOf("a row", sound.indexOf("a row") + 3 * pageBytes);
+  for (const kind of Object.keys(damages) as Array<keyof typeof damages>) {
+    const bytes = Buffer.from(sound);
+    const damage = damages[kind](bytes, lastRow);
+    damage.bytes.copy(bytes, damage.offset);
+    const piece = bytes.subarray(Number(parseLsn(from) % segmentBytes), lastRow + pageBytes);
+    const endLsn = formatLsn(parseLsn(from) + BigInt(piece.length));
+    const writing = local.handedWal.write({ timeline: 1, fromLsn: from, bytes: piece, endLsn });
+    await assert.rejects(writing, /the WAL that arrived is damaged/, kind);
+    assert(readFileSync(pathOn(standby)).equals(sound), kind);
+
+    damageWal(pathOn(standby), lastRow, kind);
+    await sendWal(primary, local, from);
+    assert(readFileSync(pathOn(standby)).equals(sound), `${kind} on the standby`);
+  }
 });

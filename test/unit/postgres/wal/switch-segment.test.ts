@@ -56,6 +56,12 @@ test("a complete segment is unchanged", () => {
   }
 });
 
+test("a bit that has flipped in the parent's file does not replace a zero that was received", () => {
+  const sound = Buffer.from(whole).fill(0, 10_000, 10_008);
+  const parent = Buffer.from(sound).fill(1, 10_004, 10_005);
+  assert.equal(completed(parent, sound), null);
+});
+
 test("the first segment of a timeline is repaired although a sibling timeline is newer", () => {
   const history = "1\t0/10\tx\n2\t0/43\tx\n";
   const segment = (timeline: number) => `0000000${timeline}0000000000000000`;
