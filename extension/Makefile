@@ -11,7 +11,7 @@ SOURCES = \
 	$(addprefix fence/,fence_state own_logins quorum lapse stall dependents termination arrivals worker_wait member_names snapshot_guard \
 		repair sessions role_guard marker_parking marker_guard lost_commits fence fence_functions answers sync_wait) \
 	$(addprefix config/,config_files socket_path sync_list pooler_lookup guc) \
-	$(addprefix wal/,slot_lookup walsenders archive_guard successors resume_check stream_wait feedback \
+	$(addprefix wal/,slot_lookup walsenders wal_check send_guard archive_guard successors resume_check stream_wait feedback \
 		catalog_horizon slot_copies redo leftover_files database_copies) \
 	$(addprefix compare/,heap_pages index_pages page_hashes) \
 	$(addprefix log/,log_filter log_throttle log_relay) \

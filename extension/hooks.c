@@ -31,6 +31,7 @@
 #include "wal/archive_guard.h"
 #include "wal/catalog_horizon.h"
 #include "wal/feedback.h"
+#include "wal/send_guard.h"
 #include "wal/stream_wait.h"
 #include "wal/walsenders.h"
 
@@ -105,6 +106,7 @@ pg_replica_install_hooks(void)
 	pg_replica_install_lost_commits();
 	pg_replica_install_catalog_horizon();
 	pg_replica_install_walsenders();
+	pg_replica_install_send_guard();
 	pg_replica_install_stream_wait();
 	pg_replica_install_page_hashes();
 }

@@ -21,6 +21,7 @@
 #include "shared_memory.h"
 #include "wal/catalog_horizon.h"
 #include "wal/resume_check.h"
+#include "wal/send_guard.h"
 #include "wal/successors.h"
 
 static shmem_startup_hook_type previous_shmem_startup = NULL;
@@ -46,6 +47,7 @@ request_shared_memory(void)
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_successors_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_refusals_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_readers_size()));
+	RequestAddinShmemSpace(MAXALIGN(pg_replica_damaged_wal_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_agent_database_size()));
 }
 
@@ -70,6 +72,7 @@ create_shared_memory(void)
 	pg_replica_successors_attach();
 	pg_replica_refusals_attach();
 	pg_replica_readers_attach();
+	pg_replica_damaged_wal_attach();
 	pg_replica_agent_database_attach();
 	LWLockRelease(AddinShmemInitLock);
 }

@@ -31,6 +31,7 @@
 #include "config/guc.h"
 #include "config/sync_list.h"
 #include "fence/stall.h"
+#include "wal/send_guard.h"
 #include "wal/slot_lookup.h"
 #include "workers/status.h"
 
@@ -249,6 +250,7 @@ pg_replica_append_status(StringInfo json)
 	else
 		append_primary(json);
 	append_senders(json);
+	pg_replica_append_damaged_wal(json);
 	pg_replica_append_lapse_stats(json);
 	append_settings(json);
 	appendStringInfoChar(json, '}');

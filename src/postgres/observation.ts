@@ -1,5 +1,6 @@
 /** What the agent learns from one poll of its server. */
 import type { CollationVersions } from "../control/peers/gossip.js";
+import type { DamagedWal } from "../control/server/damaged-wal.js";
 import type { Lapses } from "../control/values/lapses.js";
 import type { Lsn } from "../control/values/lsn.js";
 import type { Token } from "../control/values/token.js";
@@ -34,6 +35,8 @@ export interface ServerObservation {
   readonly commitLsn?: Lsn;
   /** Primary: how long its oldest commit has been waiting for standbys. Absent if none is. */
   readonly oldestCommitWaitMs?: number;
+  /** The WAL that this server has refused to send. Absent if there is none. */
+  readonly damagedWal?: readonly DamagedWal[];
   readonly replayPaused: boolean;
   /** recovery_min_apply_delay */
   readonly replayDelayMs?: number;

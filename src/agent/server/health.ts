@@ -6,10 +6,12 @@ import { handicapOf } from "../../control/failover/handicap.js";
 import { lagLimits } from "../../control/failover/lag.js";
 import { whyNoReplacement } from "../../control/failover/replacement.js";
 import type { Gossip } from "../../control/peers/gossip.js";
+import type { HeardGossip } from "../../control/peers/heard.js";
 import { fillBytesPerSecond, reserveOf, type WalSample, type WalSpace } from "../../control/retention/wal-space.js";
 import {
   type CheckpointAge,
   decideHealth,
+  type FailedDisk,
   type Health,
   mustAskForCheckpoint,
   successorsOf,
@@ -26,6 +28,7 @@ import type { NodeContext } from "../context.js";
 import type { Postmaster, StateStore } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
+import { DamagedWalMonitor } from "./damaged-wal.js";
 import type { LeaseKeeper } from "./lease.js";
 import type { ServerStatus } from "./status.js";
 import { StorageCheck } from "./storage-check.js";
@@ -123,6 +126,7 @@ export class HealthMonitor {
   readonly #lateCheckpoint: Probe;
   readonly #storage: StorageCheck;
   readonly #tableVolumes: TableVolumes;
+  readonly #damagedWal: DamagedWalMonitor;
   readonly #commitSpeed = new CommitSpeed();
   readonly #replaySpeed = new ReplaySpeed();
   /** When this primary last gave up its lease; null once a commit has succeeded since. */
@@ -145,6 +149,7 @@ export class HealthMonitor {
     this.#connection = new Probe("the connection probe", options);
     this.#lateCheckpoint = new Probe("the requested checkpoint", options);
     this.#tableVolumes = new TableVolumes(options);
+    this.#damagedWal = new DamagedWalMonitor(options);
     this.#storage = new StorageCheck({
       log: options.log,
       clock: options.loop,
@@ -216,6 +221,7 @@ export class HealthMonitor {
   /** Call every second. */
   regularMeasure(): void {
     this.#measureReplay();
+    if (this.#walSegmentBytes !== null) this.#damagedWal.recordGap(this.#walSegmentBytes);
     const space = this.walSpace;
     const isPlenty =
       this.#unreadableSinceMs === null && space !== null && space.freeBytes - space.reserveBytes > plentyBytes;
@@ -310,7 +316,7 @@ export class HealthMonitor {
   }
 
   health(): Health {
-    const { loop, leaseMs, clock, state, selfId, gossip, driver, config } = this.#options;
+    const { loop, leaseMs, clock, state, selfId, gossip } = this.#options;
     return decideHealth({
       leaseMs: leaseMs(),
       unresponsiveTimeoutMs: this.#unresponsiveTimeoutMs(),
@@ -323,17 +329,25 @@ export class HealthMonitor {
       unreadableMs: this.#unreadableSinceMs === null ? null : loop.activeMs - this.#unreadableSinceMs,
       wal: this.walSpace,
       lostVolume: this.#options.volumes?.reasonToLeave() ?? null,
+      failedDisk: this.#failedDisk(),
       successors: () => successorsOf(state(), selfId, gossip, clock.now()),
-      whyNoReplacement: () =>
-        whyNoReplacement({
-          state: state(),
-          selfId,
-          voters: driver.status().config.voters,
-          gossip,
-          nowMs: clock.now(),
-          ...lagLimits(config()),
-        }),
+      whyNoReplacement: () => this.#whyNoReplacement(gossip),
     });
+  }
+
+  #whyNoReplacement(gossip: HeardGossip): string | null {
+    const { clock, state, selfId, driver, config } = this.#options;
+    const { voters } = driver.status().config;
+    return whyNoReplacement({ state: state(), selfId, voters, gossip, nowMs: clock.now(), ...lagLimits(config()) });
+  }
+
+  #failedDisk(): FailedDisk | null {
+    const why = this.#damagedWal.whyDiskHasFailed();
+    if (why === null) return null;
+    const presumedSound = [...this.#options.gossip].map(
+      ([id, heard]) => [id, { ...heard, gossip: { ...heard.gossip, storageVerified: true } }] as const,
+    );
+    return { why, mayBeReplaced: this.#whyNoReplacement(new Map(presumedSound)) === null };
   }
 
   /** Why the lease must not be renewed, or null. */
@@ -359,12 +373,13 @@ export class HealthMonitor {
     return (fit.find(({ id }) => !gossip.get(id)?.gossip.facts?.isSlow) ?? fit[0])?.name ?? null;
   }
 
-  /** Slow commits, slow replay, and slow or hung volumes with tables. */
+  /** Slow commits, slow replay, slow or hung volumes with tables, and damaged WAL. */
   get findings(): Finding[] {
     return [
       ...this.#commitSpeed.findings(this.#options.loop.activeMs, () => this.suggestedCandidate()),
       ...this.#replaySpeed.findings,
       ...this.#tableVolumes.findings,
+      ...this.#damagedWal.findings,
     ];
   }
 

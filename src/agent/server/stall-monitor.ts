@@ -9,7 +9,7 @@ import { DamageWatch } from "../../control/server/stalls/damaged-wal.js";
 import { ReceivingWatch } from "../../control/server/stalls/receiving.js";
 import { ReplayWatch, replayFinding } from "../../control/server/stalls/replay.js";
 import { SlotCopiesWatch } from "../../control/server/stalls/slot-copies.js";
-import { offeredPosition } from "../../control/server/stalls/standby-sample.js";
+import { offeredPosition, upstreamId } from "../../control/server/stalls/standby-sample.js";
 import { describeDamagedWal } from "../../control/state/history-texts.js";
 import { memberById } from "../../control/state/queries.js";
 import { describeFinding, type Finding } from "../../control/values/findings.js";
@@ -123,6 +123,14 @@ export class StallMonitor {
     return this.#options.serverStatus.observation?.inRecovery === true;
   }
 
+  /** True if this standby streams from the primary, which reports that the WAL for it is damaged. */
+  get #isWithheld(): boolean {
+    const { selfId, state, gossip, clock, upstream } = this.#options;
+    const heard = gossip.get(upstreamId(state(), upstream.name));
+    if (heard === undefined || clock.now() - heard.receivedAtMs > state().leaseMs) return false;
+    return state().phase.kind === "steady" && heard.gossip.facts?.cannotSendTo?.includes(selfId) === true;
+  }
+
   /** A failover or switchover needs the workers. */
   get #isSteady(): boolean {
     const { phase, handover } = this.#options.state();
@@ -145,10 +153,12 @@ export class StallMonitor {
     this.#report("receiving", this.#receiving.observe(sample, offered, loop.activeMs));
     this.#silentReceiver = this.#receiving.silentReceiver(sample);
     this.isReceiverStuck = this.#receiving.isStuck(sample);
-    if (this.#damage.isStuck(sample, loop.activeMs)) {
+    const isWithheld = this.#isWithheld;
+    if (this.#damage.isStuck(sample, loop.activeMs, isWithheld)) {
       const { replayLsn: lsn } = sample;
-      this.#parked = { lsn, damagedUpTo: await probes.damage.damagedUpTo() };
-      if (this.#parked.damagedUpTo !== null) this.#damage.damage ??= { lsn, refetches: 0, isInHistory: false };
+      const damagedUpTo = await probes.damage.damagedUpTo();
+      this.#parked = { lsn, damagedUpTo };
+      if (damagedUpTo !== null || isWithheld) this.#damage.note(lsn, damagedUpTo !== null);
     }
     if (this.#silentReceiver !== null || this.#parked !== null) onStall();
     // In a standby cluster, a re-clone needs the operator's consent.
@@ -162,8 +172,10 @@ export class StallMonitor {
   }
 
   async #refetch(damagedUpTo: Lsn | null): Promise<void> {
-    await this.#options.server.stallProbes?.damage.refetch(damagedUpTo);
-    if (damagedUpTo === null || this.#damage.damage === null) return;
+    // If only the primary's copy is damaged, the receiver is trying anyway, and must not forget what it has confirmed.
+    const isOnlyWithheld = damagedUpTo === null && this.#isWithheld;
+    if (!isOnlyWithheld) await this.#options.server.stallProbes?.damage.refetch(damagedUpTo);
+    if ((damagedUpTo === null && !isOnlyWithheld) || this.#damage.damage === null) return;
     const damage = { ...this.#damage.damage, refetches: this.#damage.damage.refetches + 1 };
     this.#damage.damage = damage;
     if (damage.refetches <= refetchLimit || damage.isInHistory) return;

@@ -160,6 +160,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "operating/troubleshooting.md#no-node-accepts-writes",
     "The cluster is not blocked, as when commits wait for standbys.",
   ],
+  wal: ["reference/failure-modes.md#damaged-wal-on-the-primary", "The server's WAL senders have met no damaged WAL."],
   workers: ["reference/server-configuration.md#what-pg_replica-uses", "An agent of 0.9.0 has its background workers."],
 };
 

@@ -17,6 +17,7 @@ const factsSchema: s.Schema<NodeFacts> = s.openObject({
   cannotReplicateFrom: s.optional(s.list(s.nodeId)),
   undialed: s.optional(s.list(s.longText)),
   damagedSources: s.optional(s.list(s.longText)),
+  cannotSendTo: s.optional(s.list(s.nodeId)),
 } satisfies Record<keyof NodeFacts, unknown>);
 
 /** The part of each finding that other nodes get. */

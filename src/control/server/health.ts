@@ -33,10 +33,18 @@ export interface HealthInput {
   readonly wal: WalSpace | null;
   /** Set if this server lacks a volume; `successors` are the members that have it. */
   readonly lostVolume?: { readonly why: string; readonly successors: readonly NodeId[] } | null;
+  /** Set if damaged WAL calls for a failover (`damaged-wal.ts`). */
+  readonly failedDisk?: FailedDisk | null;
   /** Possible switchover targets. This and the next are functions, because they are needed only when something is wrong. */
   readonly successors: () => readonly Successor[];
   /** Why a failover could not succeed now; null if it could. */
   readonly whyNoReplacement: () => string | null;
+}
+
+export interface FailedDisk {
+  readonly why: string;
+  /** True if a failover could succeed, provided that the standbys' storage responds. They test it only for an unresponsive primary. */
+  readonly mayBeReplaced: boolean;
 }
 
 export interface VolumeStall {
@@ -134,6 +142,7 @@ function symptomsOf(input: HealthInput): readonly Symptom[] {
     unreadable(input),
     stuckCheckpoint(input),
     lostVolume(input),
+    failedDisk(input),
   ].filter((symptom) => symptom !== null);
 }
 
@@ -196,6 +205,14 @@ function lostVolume(input: HealthInput): Symptom | null {
   if (!input.lostVolume || input.paused) return null;
   const { why, successors } = input.lostVolume;
   return input.successors().some(({ id }) => successors.includes(id)) ? { why, isOverdue: true } : null;
+}
+
+/**
+ * Calls for a failover if the standbys cannot get past damaged WAL. A switchover is no option, because it waits for them.
+ * Without a replacement the server must not count as unresponsive, which would keep its synchronous set from changing.
+ */
+function failedDisk({ failedDisk: disk }: HealthInput): Symptom | null {
+  return disk?.mayBeReplaced ? { why: disk.why, isOverdue: true } : null;
 }
 
 /**

@@ -184,6 +184,6 @@ function sourceMember({ state, source, selfId }: RecloneInput): Member | undefin
 
 function isSound({ state }: RecloneInput, other: Gossip): boolean {
   const hasMarker = state.standby !== undefined || tokensEqual(other.token, state.current);
-  const isFit = areKnown(other.facts) && !other.facts?.cannotBePromoted;
+  const isFit = areKnown(other.facts) && !other.facts?.cannotBePromoted && !other.facts?.hasDamagedWal;
   return other.state === "streaming" && hasMarker && !other.wantsCopy && isFit;
 }

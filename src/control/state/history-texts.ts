@@ -37,6 +37,10 @@ export function describeArchiveGap(what: string): string {
 }
 
 /** A `what` for `describeArchiveGap`. */
+export function describeUnsentWal(lsn: Lsn): string {
+  return `has damaged WAL after ${lsn} on its disk, so the archived copy of that WAL may be damaged too`;
+}
+
 export function describeDamagedWal(lsn: Lsn): string {
   return `keeps receiving damaged WAL after ${lsn} and needs a re-clone, so the archived copy of that WAL may be damaged too`;
 }

@@ -64,6 +64,7 @@ export type CheckName =
   | "upstream"
   | "volume"
   | "waiting"
+  | "wal"
   | "workers";
 
 export interface Finding {

@@ -22,7 +22,7 @@ export const flagNames = [
   "cannotWrite",
   // Its storage, its commits or its replay are slow, so its promotion would take long.
   "isSlow",
-  // It cannot replay the WAL that it has received.
+  // It cannot replay the WAL that it has received, or the primary's copy of the WAL that it needs is damaged.
   "hasDamagedWal",
   // `pg_replica compare` has found that its data may be wrong.
   "differs",
@@ -54,9 +54,11 @@ interface Lists {
   readonly undialed?: readonly string[];
   /** It has first-hand evidence that their storage is damaged. */
   readonly damagedSources?: readonly string[];
+  /** It is the primary, and the WAL that they need is damaged on its disk. */
+  readonly cannotSendTo?: readonly NodeId[];
 }
 
-const listNames = ["closedPorts", "cannotReplicateFrom", "undialed", "damagedSources"] as const;
+const listNames = ["closedPorts", "cannotReplicateFrom", "undialed", "damagedSources", "cannotSendTo"] as const;
 
 /** A fact that does not hold is absent. */
 export type NodeFacts = { readonly [Name in (typeof flagNames)[number]]?: true } & Lists;

@@ -1,4 +1,5 @@
 /** How the agent reaches its own server: through shared memory and two background workers (`worker-access.ts`). */
+import type { DamagedWal } from "../../control/server/damaged-wal.js";
 import type { Lapses } from "../../control/values/lapses.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import type { StandbyLimits } from "../formats/control-file.js";
@@ -51,6 +52,8 @@ export interface ServerStatus {
   readonly oldestCommitWaitMs?: number;
   readonly lapses?: Lapses;
   readonly senders: readonly WalSender[];
+  /** The library of 0.10.0 does not report this. */
+  readonly damagedWal?: readonly DamagedWal[];
   readonly limits: StandbyLimits;
   readonly settings: {
     /** May contain a password. */

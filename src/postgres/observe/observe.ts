@@ -118,6 +118,7 @@ export class Observer {
       flushLsn: status.flushLsn ?? null,
       ...(status.commitLsn && { commitLsn: status.commitLsn }),
       ...(status.oldestCommitWaitMs ? { oldestCommitWaitMs: status.oldestCommitWaitMs } : {}),
+      ...(status.damagedWal?.length ? { damagedWal: status.damagedWal } : {}),
       ...(status.lapses && { lapses: status.lapses }),
       replayPaused,
       replayDelayMs: settings.applyDelayMs,

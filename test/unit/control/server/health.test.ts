@@ -2,7 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { fillBytesPerSecond, mustReleaseWal, reserveOf } from "../../../../src/control/retention/wal-space.js";
+import { damagedWalFindings, whyDiskHasFailed } from "../../../../src/control/server/damaged-wal.js";
 import { decideHealth, type HealthInput, successorsOf } from "../../../../src/control/server/health.js";
+import { type Durability, noDurability } from "../../../../src/control/state/durability.js";
+import { factsOf } from "../../../../src/control/values/findings.js";
 import { gossip, steadyCluster } from "../fixtures.js";
 import { heard as heardFrom, now, retag } from "../leader-fixtures.js";
 
@@ -223,4 +226,43 @@ test("a primary that lacks a volume gives up its lease only if a standby that ha
   assert.equal(kind({ lostVolume, whyNoReplacement: () => "too few synchronous standbys are available" }), "slow");
   assert.equal(kind({ lostVolume, paused: true }), "fit");
   assert.equal(kind({ lostVolume, successors: () => [{ ...b, id: 3 }] }), "fit");
+});
+
+test("damaged WAL costs the lease once the standbys have tested their storage, and is no symptom without a replacement", () => {
+  const failedDisk = { why: "its WAL is damaged", mayBeReplaced: true };
+  assert.equal(kind({ failedDisk }), "hung");
+  assert.equal(kind({ failedDisk, whyNoReplacement: () => "no standby has confirmed" }), "slow");
+  assert.equal(kind({ failedDisk: { ...failedDisk, mayBeReplaced: false } }), "fit");
+});
+
+const inForce = { token: { term: 1, index: 1 }, lsn: "0/10" };
+const quorum: Durability = { ...noDurability, mode: "quorum", members: [1, 2, 3], acks: 1, inForce };
+const blocked = (member: number | null, isRecent: boolean) => ({ member, isRecent, slotName: "s", lsn: "0/100" });
+const fails = (durability: Durability, ...streams: Array<ReturnType<typeof blocked>>) =>
+  whyDiskHasFailed({ durability }, 1, streams) !== null;
+
+test("recent damage that blocks a member calls for a failover, but only under the quorum guarantee", () => {
+  assert.equal(fails(quorum), false);
+  assert.equal(fails(quorum, blocked(2, true)), true);
+  assert.equal(fails(quorum, blocked(null, true)), false, "an outside consumer");
+  assert.equal(fails(noDurability, blocked(2, true)), false, "asynchronous mode");
+  assert.equal(fails({ ...quorum, inForce: null }, blocked(2, true)), false, "not yet in force");
+  assert.equal(fails({ ...quorum, members: [1], acks: 0 }, blocked(2, true)), false, "commits on the primary alone");
+});
+
+test("old damage calls for a failover only if too few standbys remain to confirm a commit", () => {
+  assert.equal(fails(quorum, blocked(2, false)), false);
+  assert.equal(fails(quorum, blocked(2, false), blocked(4, false)), false);
+  assert.equal(fails(quorum, blocked(2, false), blocked(3, false)), true);
+});
+
+test("only a primary tells members that it cannot serve them", () => {
+  const streams = [blocked(2, true), blocked(null, true)];
+  const findings = damagedWalFindings(steadyCluster().state, streams, true);
+  assert.deepEqual(
+    findings.map(({ problem }) => problem),
+    ["its WAL after 0/100 is damaged, and cannot be sent to b, the consumer of slot s"],
+  );
+  assert.deepEqual(factsOf(findings), { cannotSendTo: [2] });
+  assert.deepEqual(factsOf(damagedWalFindings(steadyCluster().state, streams, false)), {});
 });
