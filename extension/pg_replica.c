@@ -35,6 +35,7 @@
 #include "hooks.h"
 #include "primary_start.h"
 #include "shared_memory.h"
+#include "supervisor/agent_message.h"
 #include "supervisor/supervisor.h"
 #include "wal/database_copies.h"
 #include "wal/leftover_files.h"
@@ -553,6 +554,7 @@ _PG_init(void)
 	refuse_if_file_exists(pg_replica_state_directory(), "rejoin.phase");
 	refuse_if_file_exists(pg_replica_state_directory(), "rejoin.hold");
 	ignore_recovery_targets();
+	agent_message_note_last_stop();
 	as_primary = pg_replica_consume_start_ticket();
 	if (as_primary)
 		skip_recovery();

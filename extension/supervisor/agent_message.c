@@ -7,7 +7,11 @@
  */
 #include "postgres.h"
 
+#include <unistd.h>
+
 #include "access/xlog.h"
+#include "catalog/pg_control.h"
+#include "common/controldata_utils.h"
 #include "fmgr.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
@@ -314,6 +318,23 @@ append_peers(StringInfo json)
 	appendStringInfoChar(json, ']');
 }
 
+/* `lastStop` in src/control/config/agent-config.ts. The supervisor inherits it from the postmaster. */
+static const char *last_stop = NULL;
+
+void
+agent_message_note_last_stop(void)
+{
+	bool		crc_ok;
+	ControlFileData *control = get_controlfile(DataDir, &crc_ok);
+
+	if (control->state == DB_SHUTDOWNED)
+		last_stop = "shutdown";
+	else if (control->minRecoveryPoint == InvalidXLogRecPtr && access(BACKUP_LABEL_FILE, F_OK) != 0)
+		last_stop = "crash";
+	else
+		last_stop = "recovery";
+}
+
 static void
 append_server(StringInfo json)
 {
@@ -337,6 +358,7 @@ append_server(StringInfo json)
 	json_append_number(json, "postmasterPid", PostmasterPid);
 	json_append_flag(json, "dataChecksums", DataChecksumsEnabled());
 	json_append_text(json, "configFile", ConfigFileName);
+	json_append_text(json, "lastStop", last_stop);
 	json_open(json, "workers", '{');
 	json_append_text(json, "control", pg_replica_worker_socket(WORKER_CONTROL));
 	json_append_text(json, "sql", pg_replica_worker_socket(WORKER_SQL));

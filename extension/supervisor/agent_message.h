@@ -46,6 +46,9 @@ typedef struct AgentMessage
 /* Returns false for an invalid line. Allocates in the current context; never throws. */
 extern bool agent_message_parse(const char *line, AgentMessage *message);
 
+/* Notes how the server last stopped. The postmaster calls this before the startup process changes pg_control. */
+extern void agent_message_note_last_stop(void);
+
 /* Each returns one palloc'd line without the newline. */
 extern char *agent_message_config(const char *marker_key);
 extern char *agent_message_stamp(int64 id, uint64 stamp_ns);

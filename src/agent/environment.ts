@@ -225,6 +225,8 @@ export interface DataDirectory {
   cleanUp(): Promise<void>;
   /** Null unless the server was a primary and has stopped cleanly. */
   cleanShutdownLsn(): Promise<Lsn | null>;
+  /** See `findLostCheckpoint`. */
+  findLostCheckpoint(): Promise<Lsn | null>;
   /** Lets the server start again; with `asPrimary`, once outside recovery. */
   release(asPrimary: boolean): Promise<void>;
 }

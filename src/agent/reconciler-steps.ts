@@ -24,6 +24,7 @@ import type { Retention } from "./retention/retention.js";
 import type { RunningFeatures } from "./running-features.js";
 import { Cancellation } from "./runtime/cancellation.js";
 import type { ConnectionHold } from "./server/connection-hold.js";
+import { DataCheck } from "./server/data-check.js";
 import type { HealthMonitor } from "./server/health.js";
 import type { Hooks } from "./server/hooks.js";
 import type { LeaseKeeper } from "./server/lease.js";
@@ -65,7 +66,7 @@ interface StepsOptions {
 }
 
 export function createReconciler(
-  env: Pick<Environment, "server" | "link" | "store" | "postmaster">,
+  env: Pick<Environment, "server" | "link" | "store" | "postmaster" | "dataDirectory">,
   context: NodeContext,
   options: StepsOptions,
 ): Reconciler {
@@ -108,7 +109,15 @@ export function createReconciler(
     serverMonitor,
     cancellation,
   );
-  const pledger = new Pledger(withServer(env, { ...context, outbox, volumes, record, serverMonitor }));
+  const onVerdict = () => {
+    pledger.repeatReport();
+    onPassDue();
+  };
+  const { dataDirectory } = env;
+  const dataCheck: DataCheck = new DataCheck(
+    withServer(env, { ...context, dataDirectory, record, serverStatus, serverMonitor, onVerdict }),
+  );
+  const pledger = new Pledger(withServer(env, { ...context, outbox, volumes, dataCheck, record, serverMonitor }));
   const promoter = new Promoter(
     withServer(env, {
       ...context,
@@ -163,6 +172,7 @@ export function createReconciler(
     readBarrier,
     quorumStatus,
     volumes,
+    dataCheck,
     stalls: repairs,
   };
   const steps = { switchover, shutdown, walTaker, pledger, promoter, syncList, upstream, rejoiner, tracker };

@@ -37,6 +37,7 @@ import { DivergedWal } from "./wal/diverged-wal.js";
 import { HandedWal } from "./wal/handed-wal.js";
 import { LastSegments } from "./wal/last-segment.js";
 import { countCommits, readRelaxedToken, readUnflushedToken } from "./wal/lost-commits.js";
+import { filesAhead, isInUse } from "./wal/pages-ahead.js";
 import { completeForkSegments } from "./wal/switch-segment.js";
 import {
   forgetBypassedTimelines,
@@ -44,6 +45,7 @@ import {
   leftTimelineAt,
   reserveTimelines,
 } from "./wal/timeline-history.js";
+import { controlFile } from "./wal/wal-end.js";
 
 export interface LocalServerOptions {
   readonly socketDirectory: string;
@@ -136,6 +138,13 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       return fork;
     },
     leftTimelineAt: (timeline, earlier) => leftTimelineAt(pgdata, timeline, earlier),
+    findFileAhead: async (search) => {
+      for await (const file of filesAhead(pgdata, await controlFile(pgdata), search)) {
+        // A server that rejects connections cannot be asked.
+        if (await isInUse(access, file).catch(() => true)) return file.path;
+      }
+      return null;
+    },
     follow: async (target) => {
       await endAbandonedRecord(pgdata, target.forks ?? []);
       await follow(context, target);

@@ -23,6 +23,8 @@ export interface ServerObservation {
     readonly isFollowing: boolean;
     readonly hasReceiver?: true;
   };
+  /** Present if such a server has run out of WAL before its minimum recovery point, so that its disk has lost WAL. */
+  readonly shortWal?: { readonly endLsn: Lsn; readonly timeline: number; readonly minRecoveryLsn: Lsn };
   readonly lapses?: Lapses;
   readonly inRecovery: boolean | null;
   readonly timeline: number | null;

@@ -23,6 +23,7 @@ import type { ArchivedTimelines } from "./wal/archived-timelines.js";
 import type { Divergence } from "./wal/diverged-wal.js";
 import type { HandedWal } from "./wal/handed-wal.js";
 import type { WalPiece } from "./wal/lost-commits.js";
+import type { PageSearch } from "./wal/pages-ahead.js";
 
 export interface LocalServer {
   /**
@@ -52,6 +53,8 @@ export interface LocalServer {
   ): Promise<{ readonly timeline: number; readonly forkLsn: Lsn }>;
   /** Returns where the history of `timeline` branched off `earlier`, or null if it does not descend from it. */
   leftTimelineAt(timeline: number, earlier: number): Lsn | null;
+  /** Returns a file of a table or index that has a page which is newer than the WAL, or null. Replay must have finished. */
+  findFileAhead(search: PageSearch): Promise<string | null>;
   /** Points the standby at `target`; idempotent. */
   follow(target: FollowTarget): Promise<void>;
   /**

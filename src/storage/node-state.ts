@@ -15,6 +15,7 @@ const nodeStateSchema = v.object({
   pledge: tokenText,
   pointedAt: tokenText,
   promotedUnder: tokenText,
+  openedUnder: v.optional(tokenText),
   promotedIn: v.string(),
   rejoin: tokenText,
   newestTimeline: v.pipe(v.number(), v.integer()),

@@ -51,6 +51,8 @@ export interface NodeState {
   readonly pointedAt: string;
   /** The newest token under which this node itself was promoted. "0.0" when none. */
   readonly promotedUnder: string;
+  /** The newest token under which this node may have accepted writes in quorum mode. Never written before 0.11.0. */
+  readonly openedUnder?: string | undefined;
   /** The ID of the boot during which that promotion happened, or "" if unknown. */
   readonly promotedIn: string;
   /**

@@ -160,10 +160,12 @@ export class AgentProcess extends Process {
   }
 
   propose(command: CommandBody): void {
+    if (command.type === "begin" && command.allowDataLoss) this.host.cluster.consents.add("data loss");
     this.later(0, command.type, () => void this.agent.components?.submit(command));
   }
 
   command(name: string, args: Args, onRefusal?: (error: CommandError) => void): void {
+    if (args.allow_data_loss === true) this.host.cluster.consents.add("data loss");
     this.later(0, `${name} ${JSON.stringify(args)}`, () =>
       this.agent
         .command({ kind: "socket" }, name, args)
@@ -177,6 +179,7 @@ export class AgentProcess extends Process {
   }
 
   #config(): AgentConfig {
+    if (this.host.config.synchronous === "async") this.host.cluster.consents.add("asynchronous mode");
     return this.#purpose !== null
       ? { ...withoutServer(this.host.config), standsInFor: this.#purpose }
       : { ...this.host.config, ...this.#wrongSettings };

@@ -20,6 +20,7 @@ import { hostOf } from "../conditions/addresses.js";
 import type { AgentKnobs, Outage } from "../conditions/agent-knobs.js";
 import { crash } from "../machines/lifecycle.js";
 import type { SimulatedNode } from "../machines/simulated-node.js";
+import { DataPages } from "../postgres/pages.js";
 import { Server, type ServerCluster } from "../postgres/server.js";
 import { Retained, reserveBytes } from "../postgres/slots.js";
 import { type Branch, branchAt, commonEnd, type WalPosition } from "../postgres/wal.js";
@@ -147,7 +148,7 @@ export class AgentHost extends Server<HostCluster> {
     const { segmentRecords } = this.cluster.knobs;
     const files = segmentRecords === 0 ? null : WalFiles.staged(segmentRecords, branch);
     const data = { branch, written: end, flushed: source?.at ?? branch.forkAt, newestTimeline: branch.timeline, files };
-    this.restore({ ...data, listOnDisk: this.listOnDisk, rejoin: null });
+    this.restore({ ...data, listOnDisk: this.listOnDisk, rejoin: null, pages: new DataPages() });
     this.shutdownAt = end;
     this.stoppedAsPrimary = branch.writer === this.id;
     this.slots.clear();
@@ -160,7 +161,8 @@ export class AgentHost extends Server<HostCluster> {
   /** A vote-only agent has the settings that the server's last agent has saved. */
   readServerFacts(): void {
     const { systemIdentifier, major } = this.branch.database;
-    this.config = { ...this.config, server: { ...this.config.server, systemIdentifier, versionNum: major * 10_000 } };
+    const server = { ...this.config.server, systemIdentifier, versionNum: major * 10_000, lastStop: this.lastStop };
+    this.config = { ...this.config, server };
   }
 
   /** A node that is not one of the first members still has to register. */
@@ -254,6 +256,8 @@ export class AgentHost extends Server<HostCluster> {
   requestRejoin(intent: RejoinIntent): void {
     this.#intent = intent;
     this.rejoin = { token: parseToken(intent.token), method: intent.method, phase: "due" };
+    // `prepare` no longer delays a start that has failed.
+    if (this.phase === "down" && this.hasLostCheckpoint) this.later(50, "start", () => this.start());
   }
 
   /** A restore takes this node's files. */
@@ -285,11 +289,17 @@ export class AgentHost extends Server<HostCluster> {
         );
     const needsAnySource = !isIntact && cluster.world.nowMs - sinceMs > anyCopyAfterMs;
     const source = primary ?? (needsAnySource ? this.#standbySource(rejoin.token) : undefined);
-    if (isIntact && branchAt(this.branch, this.written).timeline <= ((this.#intent && keepsDataUpTo(this.#intent)) ?? 0)) {
+    if (
+      isIntact &&
+      branchAt(this.branch, this.written).timeline <= ((this.#intent && keepsDataUpTo(this.#intent)) ?? 0)
+    ) {
       this.files?.forgetAfter(branchAt(this.branch, this.written));
       this.#finishRejoin("unchanged");
     } else if (source !== undefined) {
+      // pg_rewind fails on WAL that it cannot read.
+      if (isIntact && this.recoverableEnd < this.written) rejoin.method = "rebuild";
       if (isIntact) cluster.marks[rejoin.method === "rebuild" ? "rebuildStarted" : "rewindStarted"]++;
+      if (isIntact) this.pages = this.#rewoundPages(source);
       rejoin.phase = "destroyed";
       this.hole = null;
       // A copy begins with a checkpoint.
@@ -304,6 +314,12 @@ export class AgentHost extends Server<HostCluster> {
       cluster.marks.rejoinWaitedForSource++;
       this.later(250, "prepare again", () => this.#rejoin(sinceMs));
     }
+  }
+
+  /** pg_rewind reads the WAL of a standby up to its minimum recovery point, and that of a primary to the end. */
+  #rewoundPages({ branch }: Server): DataPages {
+    const wasPrimary = this.pages.isInProduction || (this.stoppedAsPrimary && this.shutdownAt !== null);
+    return this.pages.rewound(branch, wasPrimary ? this.written : this.pages.minRecoveryAt);
   }
 
   /** In a standby cluster, `prepare` uses only the servers that the agent has named, and copies a standby if it must. */
@@ -329,7 +345,8 @@ export class AgentHost extends Server<HostCluster> {
       const hasMarker = phase !== "primary" || source.flushed >= (source.branch.markers[0]?.at ?? 0);
       if (source.life !== life || source.phase !== phase || !this.reaches(source) || !hasMarker) return this.#rejoin();
       const isJoin = this.rejoin?.token === null;
-      this.restore({ ...source.data(), listOnDisk: null });
+      const pages = this.rejoin?.method === "rebuild" ? source.pages.cloned() : this.pages;
+      this.restore({ ...source.data(), listOnDisk: null, pages });
       this.#truncate(source.flushed);
       this.slots.clear();
       this.retained.copyFrom(source.retained);

@@ -17,6 +17,8 @@ export class Conditions {
   voters: readonly NodeId[];
   /** The nodes on one side of a partition of the replication network. */
   dataPartition = new Set<NodeId>();
+  /** What the operator has agreed to at any time, by a command or a setting. */
+  readonly consents = new Set<"data loss" | "asynchronous mode">();
   protected hadSyncStandbys = false;
 
   constructor(

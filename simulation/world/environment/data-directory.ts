@@ -39,6 +39,8 @@ export function modelDataDirectory(process: AgentProcess): DataDirectory {
         Object.assign(staged, { copy: null, swap: null });
       }),
     cleanShutdownLsn: async () => (host.stoppedAsPrimary && host.shutdownAt !== null ? toLsn(host.shutdownAt) : null),
+    findLostCheckpoint: () =>
+      process.call(1, "read the checkpoint", () => (host.hasLostCheckpoint ? toLsn(host.redoAt) : null)),
     release: (asPrimary) =>
       step("lift the hold", () => {
         process.hasTicket = asPrimary;

@@ -165,6 +165,14 @@ export function modelServer(
       return { timeline: host.branch.timeline, forkLsn: toLsn(forkFrom(host.branch, parentTimeline)) };
     },
     leftTimelineAt: (_timeline, earlier) => toLsn(forkFrom(host.branch, earlier)),
+    async findFileAhead({ endLsn }) {
+      // A large database takes long to read.
+      const takesMs = cluster.delay(cluster.chance(0.1) ? 3 * cluster.world.knobs.leaseMs : cluster.knobs.stepMeanMs);
+      await process.afterWrite(tableVolumes, () => process.call(takesMs, "read the data pages", () => undefined));
+      if (!host.pages.hasPageAfter(fromLsn(endLsn))) return null;
+      cluster.marks.foundPageAhead++;
+      return "base/1/2";
+    },
     follow,
     followViaConfigFile: follow,
     async setSyncList(list, deadlineMs) {
@@ -282,12 +290,18 @@ function observe(host: AgentHost): ServerObservation {
   if (phase === "stopping") return unreachable("the database system is shutting down");
   if (!host.reachable) {
     const seen = { ...unreachable("the database system is starting up", rejectingState), primaryConninfo };
-    return host.isReplayIdle ? { ...seen, inRecovery, replayDone, replayLsn: toLsn(host.replayed), timeline } : seen;
+    if (!host.isReplayIdle) return seen;
+    const endLsn = toLsn(host.replayed);
+    if (!host.isShort) return { ...seen, inRecovery, replayDone, replayLsn: endLsn, timeline };
+    return { ...seen, replayDone, shortWal: { endLsn, timeline, minRecoveryLsn: toLsn(host.pages.minRecoveryAt) } };
   }
   if (host.outageMs("failedLogin") > 0)
     return { ...unreachable("too many clients", "53300"), inRecovery: inRecovery && null };
   // WAL stays in the buffers while a flush hangs.
   const isStalled = host.hungUntilMs > host.cluster.world.nowMs || host.volumes.isHung(["wal"]);
+  const damagedWal = [...host.unsent]
+    .filter(([slotName]) => host.slots.has(slotName))
+    .map(([slotName, { after, upTo }]) => ({ slotName, lsn: toLsn(after), isRecent: host.redoAt < upTo }));
   const waiting = host.receiverWaitsSinceMs === null ? null : { status: "waiting", latestEndLsn: null };
   return {
     ...unreachable(""),
@@ -302,6 +316,7 @@ function observe(host: AgentHost): ServerObservation {
       host.conninfo !== 0 &&
       host.files?.isAtAbandonedSwitch(timeline, host.replayed) === true,
     hasHandedWal: hasHandedWal(host),
+    ...(damagedWal.length > 0 && { damagedWal }),
     primaryConninfo,
     primarySlotName: host.primarySlotName,
     replayLsn: inRecovery ? toLsn(host.replayed) : null,

@@ -27,7 +27,9 @@ export function modelWalReader(
   const { cluster } = host;
   /** A promotion keeps the segments of the timeline that it leaves. */
   const hasWal = (timeline: number, end: number) =>
-    host.written >= end && [host.branch, branchAt(host.branch, end)].some((branch) => branch.timeline === timeline);
+    !(host.hasLostCheckpoint && !host.reachable) &&
+    host.written >= end &&
+    [host.branch, branchAt(host.branch, end)].some((branch) => branch.timeline === timeline);
   const foundEnd = () => apparentEnd(host.hole, host.written, host.redoAt);
   const read = <T>(timeline: number, end: number, name: string, effect: () => T): Promise<T> =>
     process.afterWrite(["wal"], () =>
@@ -65,10 +67,8 @@ export function modelWalReader(
         if (newest > timeline) throw new Error("the WAL ends on a later timeline");
         if (newest < timeline) return null;
         const end = Math.max(foundEnd(), fromLsn(from));
-        return {
-          endLsn: toLsn(end),
-          damagedUpTo: receivedLsn !== null && fromLsn(receivedLsn) > end ? receivedLsn : null,
-        };
+        const had = Math.max(receivedLsn === null ? 0 : fromLsn(receivedLsn), host.pages.minRecoveryAt);
+        return { endLsn: toLsn(end), damagedUpTo: had > end ? toLsn(had) : null };
       }),
     readWal: (timeline, from, to) =>
       read(timeline, fromLsn(to), "read WAL", () => {
@@ -145,8 +145,8 @@ export function modelHandedWal(
           const branch = branchesOf(cluster)[bytes[0] ?? damaged];
           const count = bytes.filter((byte) => byte !== damaged).length;
           if (count < bytes.length) cluster.marks.handedWalDamaged++;
-          // A bad disk's bytes replace whatever the standby has in their place.
-          if (count < bytes.length && fromLsn(at) + count < host.written) host.loseWal("zeroed", fromLsn(at) + count);
+          if (count < bytes.length && fromLsn(at) + count < host.written)
+            throw new ServerError("SERVER_STATE", "this server has a different, valid record there");
           // Nothing after a gap can be replayed.
           if (branch === undefined || fromLsn(at) > host.written) return;
           const isItsHistory = host.written <= commonEnd(host.branch, branch);

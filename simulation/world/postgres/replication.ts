@@ -11,6 +11,9 @@ import { acceptsStart, type Branch, branchAt, commonEnd, nextFork } from "./wal.
 import type { WalFiles } from "./wal-files.js";
 import { isAtHole, readableUpTo, type WalHole } from "./wal-loss.js";
 
+/** The length of a segment in schedules that do not model WAL files. */
+const usualSegmentRecords = 16;
+
 export type ServerPhase = "down" | "preparing" | "starting" | "recovery" | "promoting" | "primary" | "stopping";
 
 /** A server as WAL senders and receivers see it. */
@@ -29,6 +32,8 @@ export interface Peer {
   // ---- sending
   readonly lostWal: LostWal | null;
   readonly hole: WalHole | null;
+  /** Where the sender of each slot has stopped at the hole. */
+  readonly unsent: Map<string, WalHole>;
   readonly slots: ReadonlySet<string>;
   readonly downstreams: Map<NodeId, Session>;
   readonly waiters: readonly number[];
@@ -108,7 +113,15 @@ export function admittingUpstream(cluster: ReplicationNetwork, standby: Peer): P
 export function connect(cluster: ReplicationNetwork, standby: Peer): boolean {
   const upstream = admittingUpstream(cluster, standby);
   if (upstream === null || standby.written < (upstream.lostWal?.upTo ?? 0)) return false;
-  if (isAtHole(upstream.hole, standby.written) || standby.written < (standby.receivedPastHole ?? 0)) return false;
+  if (standby.written < (standby.receivedPastHole ?? 0)) return false;
+  // A stream begins at the start of the standby's last segment. The sender refuses WAL that is damaged.
+  const segmentStart = standby.written - (standby.written % (cluster.knobs.segmentRecords || usualSegmentRecords));
+  if (readableUpTo(upstream.hole, segmentStart) <= standby.written) {
+    if (!isAtHole(upstream.hole, standby.written)) cluster.marks.refetchMetHole++;
+    noteUnsent(upstream, standby);
+    return false;
+  }
+  upstream.unsent.delete(standby.primarySlotName);
   // History files come over before the start is refused.
   const timeline = branchAt(standby.branch, standby.written).timeline;
   const accepted = acceptsStart(upstream.branch, upstream.flushed, timeline, standby.written);
@@ -143,6 +156,10 @@ export function connect(cluster: ReplicationNetwork, standby: Peer): boolean {
   ship(cluster, upstream);
   cluster.later(upstream.id, cluster.delay(cluster.knobs.shipMeanMs), "first reply", () => acknowledged(session));
   return true;
+}
+
+function noteUnsent({ hole, unsent }: Peer, standby: Peer): void {
+  if (hole !== null) unsent.set(standby.primarySlotName, hole);
 }
 
 /** Returns false if the WAL after `position` is on a timeline that the standby does not expect. */
@@ -187,6 +204,7 @@ export function ship(cluster: ReplicationNetwork, upstream: Peer): void {
       endSession(cluster, session);
       continue;
     }
+    if (isAtHole(upstream.hole, session.sent)) noteUnsent(upstream, standby);
     if (isAtHole(upstream.hole, session.sent) || !turnsTo(cluster, standby, upstream, session.sent)) {
       endSession(cluster, session);
       continue;

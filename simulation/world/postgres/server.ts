@@ -8,6 +8,7 @@ import type { NodeId } from "../../../src/raft/types.js";
 import type { Stall } from "../conditions/agent-knobs.js";
 import { foreverMs } from "../conditions/knobs.js";
 import type { SimulatedNode } from "../machines/simulated-node.js";
+import { DataPages } from "./pages.js";
 import {
   connect,
   endSession,
@@ -27,6 +28,8 @@ import type { LostRecords, WalHole } from "./wal-loss.js";
 /** What the server's work costs on a slow volume, in writes. A checkpoint adds one for each record since the last. */
 const writes = { start: 5, promotion: 5, leastCheckpoint: 5, mostCheckpoint: 200 };
 const recordsPerReplayWrite = 4;
+/** How long `prepare` keeps an agent running after a start that has failed. */
+const failedStartPauseMs = 15_000;
 
 /** The lease in shared memory. It outlives the agent, and the postmaster while orphans remain, but not a restart. */
 export interface SharedLease {
@@ -52,6 +55,7 @@ export interface ServerData {
   readonly listOnDisk: SyncList | null;
   readonly rejoin: Rejoin | null;
   readonly files: WalFiles | null;
+  readonly pages: DataPages;
 }
 
 /** What a server reports. Any method may throw a `Violation`. */
@@ -85,6 +89,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   primarySlotName = "";
   /** Null if this schedule does not model WAL files. */
   files: WalFiles | null;
+  pages = new DataPages();
   /** End of the shutdown checkpoint, while pg_control says that the server was shut down. */
   shutdownAt: number | null = null;
   stoppedAsPrimary = false;
@@ -114,6 +119,10 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   life = 0;
   /** The value of `life` when a WAL receiver last connected. */
   streamedInLife = -1;
+  /** What pg_control said at the last start. */
+  lastStop: "shutdown" | "crash" | "recovery" = "recovery";
+  /** How much longer than usual the next recovery takes. */
+  recoveryDelayMs = 0;
   orphans = false;
   /** Whether the backends of a dead postmaster exited in time; null while unknown. */
   backendsGone: boolean | null = null;
@@ -136,6 +145,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   streamsAs: NodeId;
   upstream: Session | null = null;
   readonly downstreams = new Map<NodeId, Session>();
+  readonly unsent = new Map<string, WalHole>();
   /** Whether commits wait for standbys, according to the checkpointer. */
   waitsForStandbys = false;
   listGeneration = 0;
@@ -262,8 +272,15 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.afterWrites(tableVolumes, count, () => {
       this.#checkpointedAt = upTo;
       if (wasPrimary) this.redoAt = Math.max(this.redoAt, upTo);
+      this.writePages();
       then();
     });
+  }
+
+  /** The background writer, or a backend that needs a buffer, writes the changes whose WAL is flushed. */
+  writePages(): void {
+    if (this.reachable || this.phase === "stopping")
+      this.pages.write(this.branch, Math.min(this.replayed, this.flushed));
   }
 
   // ---- lost WAL
@@ -274,24 +291,35 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     return hole === null || this.redoAt >= hole.upTo ? written : Math.min(written, hole.after);
   }
 
+  /** Recovery cannot begin. */
+  get hasLostCheckpoint(): boolean {
+    return this.recoverableEnd < Math.min(this.redoAt, this.written);
+  }
+
+  /** A standby's WAL ends before its minimum recovery point, so it is not consistent. */
+  get isShort(): boolean {
+    return this.replayed < this.pages.minRecoveryAt;
+  }
+
   /** The records that the disk has last lost, whether or not the server has noticed. */
   get lostRecords(): LostRecords | null {
     const { branch, written, recoverableEnd } = this;
+    if (this.hasLostCheckpoint) return { branch, after: 0, upTo: written };
     return recoverableEnd < written ? { branch, after: recoverableEnd, upTo: written } : this.#cutOff;
   }
 
   /**
-   * The disk loses the WAL after `wanted`, but not the last checkpoint or the start of the timeline. Without those the server
-   * would not start, which is no worse than a lost host. Returns false if nothing is lost.
+   * The disk loses the WAL after `wanted`. It keeps the last checkpoint and the start of the timeline, unless it is told to lose
+   * that checkpoint too. Returns false if nothing is lost.
    */
-  loseWal(how: WalHole["how"], wanted: number): boolean {
+  loseWal(how: WalHole["how"], wanted: number, withCheckpoint = false): boolean {
     const { phase, written, cluster } = this;
     const hasCrashed = phase === "down" && this.shutdownAt === null;
     const isStreamed = this.streamedEnd === null && (this.files?.missing ?? 0) === 0;
     if (!(phase === "primary" || phase === "recovery" || hasCrashed) || !isStreamed || this.rejoin !== null)
       return false;
-    const after = Math.max(wanted, this.redoAt, this.branch.forkAt + 1);
-    if (after >= this.flushed) return false;
+    const after = withCheckpoint ? this.redoAt - 1 : Math.max(wanted, this.redoAt, this.branch.forkAt + 1);
+    if (Math.max(after, this.redoAt) >= this.flushed) return false;
     cluster.marks.walLost++;
     cluster.world.note(`the WAL of node ${this.id} after ${after} is ${how}, up to ${written}`);
     this.hole = { how, after, upTo: written };
@@ -565,7 +593,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     // A startup process that has its last page cached ends recovery there.
     this.written = this.flushed = this.knownEnd ?? this.flushed;
     this.knownEnd = null;
-    if (this.#lacksWal() || this.hole?.upTo === this.written) {
+    if (this.#lacksWal() || this.hole?.upTo === this.written || this.written < this.pages.minRecoveryAt) {
       // PostgreSQL reads its last record again, does not find it, and panics.
       this.#end(true);
       return;
@@ -612,6 +640,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     // The received WAL may end before the upstream's newest branch.
     this.branch = new Branch(branchAt(this.branch, this.written), this.written, timeline, this.id);
     this.redoAt = this.written;
+    this.pages.isInProduction = true;
     this.receivedPastHole = null;
     this.visible = this.written;
     this.confirmed = 0;
@@ -644,6 +673,11 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     }
     if (this.phase === "stopping") return;
     const wasPrimary = this.phase === "primary";
+    // A server that is stopped before the end of its recovery leaves pg_control as it was.
+    if (this.phase === "starting" && (this.pages.isInProduction || this.hasLostCheckpoint)) {
+      this.#kill();
+      return;
+    }
     this.phase = "stopping";
     if (cluster.chance(cluster.knobs.hangingStopChance)) {
       cluster.marks.stopHung++;
@@ -660,6 +694,8 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
       this.shutdownAt = this.flushed;
       if (wasPrimary) this.#shutdownCheckpoint = { branch: this.branch, at: this.flushed };
       if (wasPrimary) this.redoAt = this.flushed;
+      this.pages.isInProduction &&= !wasPrimary;
+      this.writePages();
       this.stoppedAsPrimary = wasPrimary;
       ship(cluster, this);
       // WAL senders get some time to send the shutdown checkpoint.
@@ -753,7 +789,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     if (this.rejoin.phase === "destroyed") this.rejoin.method = "rebuild";
   }
 
-  #end(gone: boolean): void {
+  #end(gone: boolean, pauseMs = 0): void {
     const { cluster } = this;
     this.#disconnect();
     for (const session of [...this.downstreams.values()]) endSession(cluster, session);
@@ -761,6 +797,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.life++;
     this.#wakeLeaseWaiters();
     this.retained.readerHorizon = null;
+    this.unsent.clear();
     this.conninfo = 0;
     this.rejectingSinceMs = null;
     this.hungUntilMs = 0;
@@ -779,16 +816,16 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
       this.waiters = [];
       this.expireLease();
     }
-    this.#scheduleStart();
+    this.#scheduleStart(pauseMs);
   }
 
   /** Models the service manager. */
-  #scheduleStart(): void {
+  #scheduleStart(pauseMs = 0): void {
     const { cluster } = this;
     const meanMs = cluster.world.healed ? 20 : cluster.knobs.serverRestartMeanMs;
     // A start before the agent has read the shutdown checkpoint makes the stop count as a crash, so it is a fault too.
     const soonestMs = cluster.world.isScripted && this.shutdownAt !== null ? 100 : 1;
-    this.later(soonestMs + cluster.delay(meanMs), "start", () => this.start());
+    this.later(pauseMs + soonestMs + cluster.delay(meanMs), "start", () => this.start());
   }
 
   start(): void {
@@ -811,6 +848,11 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     }
     this.life++;
     this.phase = "starting";
+    this.#readControlFile();
+    if (this.hasLostCheckpoint) {
+      this.#failWithoutCheckpoint();
+      return;
+    }
     this.#recoverUpToHole();
     const lacksWal = this.#lacksWal();
     // After a clean shutdown, the data is consistent only at the former end of WAL.
@@ -832,6 +874,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
         if (this.phase !== "starting") return;
         // PostgreSQL writes WAL without a lease, for example to record changed parameters.
         this.phase = "primary";
+        this.pages.isInProduction = true;
         this.visible = this.written;
         this.append();
         this.flush(() => {});
@@ -839,16 +882,42 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
       }
       this.phase = "recovery";
       if (rejects) cluster.marks.startedRejecting++;
-      this.rejectingSinceMs = rejects ? cluster.world.nowMs : null;
       this.#activeAtMs = cluster.world.nowMs;
       this.replayed = this.flushed;
+      this.pages.isInProduction = false;
+      if (this.lastStop !== "recovery") this.pages.minRecoveryAt = this.replayed;
+      if (this.isShort) cluster.marks.startedShort++;
+      this.rejectingSinceMs = rejects || this.isShort ? cluster.world.nowMs : null;
       this.reconnect(0);
       // The agent may have set an upstream during a long start.
       this.reconnect(0);
     };
+    const { recoveryDelayMs } = this;
+    this.recoveryDelayMs = 0;
     this.afterWrites(serverVolumes, writes.start, () => {
-      if (this.phase === "starting") this.later(cluster.delay(cluster.knobs.recoveryMeanMs), "recovery", recover);
+      if (this.phase !== "starting") return;
+      this.later(recoveryDelayMs + cluster.delay(cluster.knobs.recoveryMeanMs), "recovery", recover);
     });
+  }
+
+  #readControlFile(): void {
+    const { pages, cluster } = this;
+    // Until its first checkpoint, a promoted server keeps its minimum recovery point, and needs no crash recovery.
+    const hasCrashed = pages.isInProduction && !(this.redoAt === this.branch.forkAt && cluster.chance(0.2));
+    const wasShutDown = this.stoppedAsPrimary && this.shutdownAt !== null;
+    this.lastStop = wasShutDown ? "shutdown" : hasCrashed ? "crash" : "recovery";
+    pages.isPointStuck = this.lastStop === "crash";
+  }
+
+  /** A standby waits for the record for ever. A primary panics, and its agent stays until the next attempt. */
+  #failWithoutCheckpoint(): void {
+    const { cluster } = this;
+    cluster.marks.startedWithoutCheckpoint++;
+    this.shutdownAt = null;
+    this.backendsGone = null;
+    this.lease = { token: null, deadlineMs: 0, open: false };
+    if (!this.pages.isInProduction) return;
+    this.later(1 + cluster.delay(cluster.knobs.recoveryMeanMs), "panic", () => this.#end(true, failedStartPauseMs));
   }
 
   /** No transaction is open at a shutdown checkpoint, and the initial data ends with one. */
@@ -872,13 +941,14 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     const { branch, written, flushed, newestTimeline, listOnDisk } = this;
     const rejoin = this.rejoin === null ? null : { ...this.rejoin };
     const files = this.files?.copy() ?? null;
-    return { files, branch, written, flushed, newestTimeline, listOnDisk, rejoin };
+    return { files, branch, written, flushed, newestTimeline, listOnDisk, rejoin, pages: this.pages.copy() };
   }
 
   restore(data: ServerData): void {
     Object.assign(this, data);
     this.rejoin = data.rejoin === null ? null : { ...data.rejoin };
     this.files = data.files?.copy() ?? null;
+    this.pages = data.pages.copy();
     this.replayed = this.flushed;
     this.redoAt = this.flushed;
     this.hole = null;
@@ -937,7 +1007,8 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.written = Math.max(this.written, upTo);
     if (this.streamedEnd !== null) this.streamedEnd = upTo < this.written ? upTo : null;
     this.#activeAtMs = this.cluster.world.nowMs;
-    if (this.rejectingSinceMs !== null && this.cluster.random.chance(0.3)) this.rejectingSinceMs = null;
+    if (this.rejectingSinceMs !== null && !this.isShort && this.cluster.random.chance(0.3))
+      this.rejectingSinceMs = null;
     // A receiver has the history file of a timeline on disk before it asks for WAL of it.
     this.newestTimeline = Math.max(this.newestTimeline, branchAt(branch, this.written).timeline);
     const { standbyFlushMeanMs } = this.cluster.knobs;

@@ -15,6 +15,7 @@ export const noServer: LocalServer = {
   handedWal: { write: refuse, wake: refuse },
   promote: refuse,
   leftTimelineAt: () => null,
+  findFileAhead: refuse,
   follow: refuse,
   followViaConfigFile: refuse,
   setSyncList: refuse,

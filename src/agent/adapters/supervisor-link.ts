@@ -87,6 +87,7 @@ export const configSchema = v.object({
     postmasterPid: v.number(),
     dataChecksums: v.boolean(),
     configFile: v.string(),
+    lastStop: v.exactOptional(v.picklist(["shutdown", "crash", "recovery"])),
     workers: v.exactOptional(v.object({ control: v.string(), sql: v.string() })),
   }),
   markerKey: v.string(),

@@ -21,6 +21,7 @@ import { holdFile } from "../../postgres/start-orders.js";
 import type { LocalServer, RestartProbes } from "../../postgres/types.js";
 import { walVolumeFreeBytes } from "../../postgres/volumes/wal-volume.js";
 import { LeftoverWal } from "../../postgres/wal/leftover-wal.js";
+import { findLostCheckpoint } from "../../postgres/wal/lost-checkpoint.js";
 import { readUnflushedToken } from "../../postgres/wal/lost-commits.js";
 import { findReceivedWal, findWalEnd, readWal, streamWal } from "../../postgres/wal/wal-end.js";
 import { oldestWalLsn } from "../../postgres/wal/wal-files.js";
@@ -339,7 +340,7 @@ function stepTasks({ config, log }: Pick<AgentHandle, "config" | "log">, runTask
     );
 }
 
-/** The local data directory, as a change of generation uses it. */
+/** The local data directory, which can be used while its server is down. */
 function localDataDirectory({ server, stateDir }: AgentConfig, runTask: RunTask): DataDirectory {
   const { pgdata, bindir } = server;
   return {
@@ -348,6 +349,7 @@ function localDataDirectory({ server, stateDir }: AgentConfig, runTask: RunTask)
     swap: (endLsn) => runTask("swapData", { pgdata, stateDir, endLsn }),
     cleanUp: () => runTask("removeRemains", pgdata),
     cleanShutdownLsn: () => cleanShutdownLsn(pgdata),
+    findLostCheckpoint: () => findLostCheckpoint(pgdata),
     async release(asPrimary) {
       if (asPrimary) await writeStartTicket(pgdata, stateDir);
       removeFileDurably(join(stateDir, holdFile));

@@ -7,6 +7,7 @@ import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import {
   type Branch,
+  beforeUnopened,
   describeManualPromotion,
   timelineBeforeManualPromotion,
 } from "../../control/failover/lineage/lineage.js";
@@ -22,6 +23,7 @@ import type { PledgeResult } from "../../postgres/replication/pledge.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { AppMessageOf } from "../../transport/types.js";
 import type { NodeContext } from "../context.js";
+import type { DataCheck } from "../server/data-check.js";
 import { warnAndRecord } from "../server/history-notes.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "../server/node-record.js";
@@ -31,11 +33,19 @@ export interface PledgerOptions extends NodeContext {
   readonly server: Pick<LocalServer, "pledge" | "followViaConfigFile" | "leftTimelineAt">;
   readonly outbox: { sendToLeader(message: AppMessageOf<"report">): void };
   readonly volumes?: Pick<VolumeMonitor, "whyNotPromotable">;
+  readonly dataCheck?: Pick<DataCheck, "verdict" | "settle">;
   readonly record: NodeRecord;
   readonly serverMonitor: ServerMonitor;
 }
 
 type Pledge = Extract<NodeAction, { type: "pledge" }>;
+type WalEnd = PledgeResult & Pick<Position, "dataCheck">;
+
+/**
+ * How long a former primary checks its data files before it reports without the result. The election can then choose another
+ * node, instead of waiting while a large database is read.
+ */
+const dataCheckWaitMs = 3000;
 
 export class Pledger {
   /** `NodeInput.pledgeAtStart`. */
@@ -64,11 +74,12 @@ export class Pledger {
     const startMs = this.#options.clock.now();
     const result = await this.#recordedPledge(action).catch((error: unknown) => {
       // Report the failure, so that the leader does not wait indefinitely while the pledge is retried.
-      this.#reportUnable(`its pledge could not be proven: ${describeError(error)}`);
+      this.reportUnable(`its pledge could not be proven: ${describeError(error)}`);
       throw error;
     });
-    this.#pledgedFor = token;
     const pledgeMs = Math.round(this.#options.clock.now() - startMs);
+    await this.#options.dataCheck?.settle(result.lsn, dataCheckWaitMs);
+    this.#pledgedFor = token;
     this.#reportPosition(token, { ...this.#beforeDivergence(result), pledgeMs }, before.postmasterStartTime);
   }
 
@@ -107,7 +118,7 @@ export class Pledger {
     }
   }
 
-  #reportPosition(token: Token, result: PledgeResult & { readonly pledgeMs: number }, startedAt: string | null): void {
+  #reportPosition(token: Token, result: WalEnd & { readonly pledgeMs: number }, startedAt: string | null): void {
     const { record, serverMonitor } = this.#options;
     const state = this.#options.state();
     const from = state.phase.kind === "recruit" ? state.phase.from : null;
@@ -122,12 +133,27 @@ export class Pledger {
       wasHolder: from !== null && tokensEqual(record.promotedUnder, from) && tokensEqual(result.markerToken, from),
       ...(!serverMonitor.hasCaughtUp(startedAt) && { isUnverified: true as const }),
       ...(result.damagedUpTo && { damagedUpTo: result.damagedUpTo }),
+      ...(result.dataCheck && { dataCheck: result.dataCheck }),
+      ...this.#unopenedPart(result),
       pledgeMs: result.pledgeMs,
     };
     const isRejoining = record.rejoinUnder(result.markerToken) !== null;
     const report: Report = isRejoining ? { kind: "rejoining" } : this.#unlessDiverged(position);
     this.#report = { token, report };
     this.repeatReport();
+  }
+
+  #unopenedPart(result: PledgeResult): Pick<Position, "unopenedFrom"> {
+    const { state, selfId, record, server } = this.#options;
+    const served = beforeUnopened(state(), { selfId, openedUnder: record.openedUnder }, this.#branch(result));
+    const lsn = served && server.leftTimelineAt(result.timeline, served.timeline);
+    return served === null || lsn === null ? {} : { unopenedFrom: { token: served.token, lsn } };
+  }
+
+  #withDataCheck(report: Report): Report {
+    const kind = this.#options.dataCheck?.verdict.kind ?? "sound";
+    if (report.kind !== "position" || kind === "sound") return report;
+    return { ...report, dataCheck: kind === "pending" ? kind : "ahead" };
   }
 
   /** Resends the current report, because a new leader starts without any. */
@@ -137,7 +163,7 @@ export class Pledger {
     const report = this.#upToDate(this.#report.report);
     this.#report = { token, report };
     const why = report.kind === "position" ? this.#whyWithheld(report) : null;
-    const shown: Report = why === null ? report : { kind: "unable", why };
+    const shown: Report = why === null ? this.#withDataCheck(report) : { kind: "unable", why };
     if (shown.kind === "position") this.#lastPosition = { token, position: shown };
     this.#options.outbox.sendToLeader({ kind: "report", token, report: shown });
     if (this.#hasNewerMarker(report)) this.positionChanged();
@@ -177,19 +203,31 @@ export class Pledger {
 
   /** Pledges for a server that rejects connections. With no upstream it receives no more WAL, so its position is valid. */
   async #pledgeWithoutConnection(token: Token): Promise<void> {
-    const seen = this.#options.serverMonitor.last;
+    const { serverMonitor, server, record, clock } = this.#options;
+    const seen = serverMonitor.last;
+    const end = seen && this.#endOf(seen);
     // The position is not proven yet. Detach anyway, because more WAL from the old primary would have to be rewound.
-    if (seen?.primaryConninfo) await this.#options.server.followViaConfigFile(null);
-    else if (seen?.inRecovery && seen.replayLsn !== null) {
-      const { replayLsn: lsn, timeline, markerToken } = seen;
-      const startMs = this.#options.clock.now();
-      await this.#options.record.savePledge(token);
-      const pledgeMs = Math.round(this.#options.clock.now() - startMs);
+    if (seen?.primaryConninfo) await server.followViaConfigFile(null);
+    else if (end) {
+      const startMs = clock.now();
+      await record.savePledge(token);
+      const pledgeMs = Math.round(clock.now() - startMs);
       this.#pledgedFor = token;
-      this.#reportPosition(token, { lsn, timeline: timeline ?? 0, markerToken, lastPrimaryLsn: null, pledgeMs }, null);
+      this.#reportPosition(token, { ...end, lastPrimaryLsn: null, pledgeMs }, null);
       return;
     }
-    this.#reportUnable(seen?.why ?? "the server has not been checked yet");
+    if (record.rejoinUnder(null) !== null && seen?.replayDone) this.reportNoPosition({ kind: "rejoining" });
+    else this.reportUnable(seen?.why ?? "the server has not been checked yet");
+  }
+
+  /** Where the replay of a server that rejects connections has finished, or null if it has not or its history is unknown. */
+  #endOf(seen: ServerObservation): Omit<WalEnd, "lastPrimaryLsn"> | null {
+    const { inRecovery, replayLsn: lsn, timeline, markerToken, shortWal } = seen;
+    if (shortWal === undefined)
+      return inRecovery && lsn !== null ? { lsn, timeline: timeline ?? 0, markerToken } : null;
+    const { endLsn, minRecoveryLsn: damagedUpTo } = shortWal;
+    const marker = this.#options.serverMonitor.expectedMarker(shortWal.timeline, null, true) ?? null;
+    return { lsn: endLsn, timeline: shortWal.timeline, markerToken: marker, damagedUpTo, dataCheck: "ahead" };
   }
 
   /**
@@ -240,8 +278,10 @@ export class Pledger {
     return { marker: markerToken, pointedAt, promotedUnder, timeline };
   }
 
-  #reportUnable(why: string): void {
-    this.reportNoPosition({ kind: "unable", why });
+  reportUnable(why: string): void {
+    const hasNoCheckpoint = this.#options.dataCheck?.verdict.kind === "no-checkpoint";
+    const final = { why: "its disk has lost the WAL of its last checkpoint", isFinal: true } as const;
+    this.reportNoPosition({ kind: "unable", ...(hasNoCheckpoint ? final : { why }) });
   }
 
   reportNoPosition(report: Exclude<Report, { kind: "position" }>): void {

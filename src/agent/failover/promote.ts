@@ -3,6 +3,7 @@
  * separate action.
  */
 
+import { hasSet } from "../../control/durability/rules.js";
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { disablesSubscriptions } from "../../control/failover/lineage/subscriptions.js";
@@ -183,6 +184,8 @@ export class Promoter {
       this.#problems.warn(`not opening this server as primary: ${unfit}`);
       return false;
     }
+    // The log learns of the opening only after the first commits. Until then, only this record shows that there may be any.
+    if (hasSet(this.#options.state().durability)) await this.#options.record.saveOpening(token);
     // Tell the others now. If this host is lost before its next gossip, the lag of every standby would be unknown.
     this.#options.sendGossip();
     if (!this.#stillHolds(token) || !(await lease.enableWrites(token))) {

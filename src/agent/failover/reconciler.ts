@@ -31,6 +31,7 @@ import type { QuorumStatus } from "../peers/quorum-status.js";
 import type { Cancellation } from "../runtime/cancellation.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
+import type { DataCheck } from "../server/data-check.js";
 import type { LeaseKeeper } from "../server/lease.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "../server/node-record.js";
@@ -58,6 +59,7 @@ export interface ReconcilerOptions extends NodeContext {
   readonly readBarrier: Pick<ReadBarrier, "caughtUp">;
   readonly quorumStatus: Pick<QuorumStatus, "ledForMs">;
   readonly volumes?: Pick<VolumeMonitor, "whyNotPromotable" | "whyReclone">;
+  readonly dataCheck?: Pick<DataCheck, "verdict" | "ranCrashRecovery" | "poll">;
   /** Returns undefined without a server. */
   readonly stalls: () => Pick<StallMonitor, "sample" | "endReceiver" | "refetch"> | undefined;
   /** The token of the rejoin that `prepare` abandoned before this start, or "". */
@@ -180,20 +182,23 @@ export class Reconciler {
   }
 
   async #pass(): Promise<void> {
+    const { dataCheck } = this.#options;
     this.#again = false;
     this.#hasNewState = false;
     if (this.#status.serverGone) {
       const isOld = isOutdated(this.#options.state().generation?.token, this.#options.record);
-      if (this.#rejoiner.isRecloneAsked && !this.#status.leaving && !isOld) await this.#recloneAtNextStart();
-      this.pledger.reportNoPosition(
-        this.#status.rejoining || isOld ? { kind: "rejoining" } : { kind: "unable", why: "the server is down" },
-      );
+      if (!isOld) dataCheck?.poll();
+      const needsReclone = this.#rejoiner.isRecloneAsked || dataCheck?.verdict.kind === "no-checkpoint";
+      if (needsReclone && !this.#status.leaving && !isOld) await this.#recloneAtNextStart();
+      if (this.#status.rejoining || isOld) this.pledger.reportNoPosition({ kind: "rejoining" });
+      else this.pledger.reportUnable("the server is down");
       // Record progress, so that an agent without a server does not appear to hang.
       this.#steppedAtMs = this.#options.clock.now();
       return;
     }
     if (this.#urgent() === null) await this.#pollUnlessUrgent();
     if (this.#serverMonitor.last?.reachable) await this.#promoter.noteTimeline();
+    dataCheck?.poll();
     this.#repairInPlace();
     const action = this.#decide();
     this.#action = action.type;
@@ -248,8 +253,13 @@ export class Reconciler {
 
       // 4. The other nodes follow it.
       case "follow":
-        this.#reportLoss(action);
+        // Counting the lost transactions must not delay following the new primary.
+        void this.#reportLoss(action);
         return this.#upstream.follow(action.token, action.primary.dsn);
+      case "restart":
+        await this.#reportLoss(action);
+        if (action.token !== null) await this.#options.record.savePointedAt(action.token);
+        return this.restartServer();
       case "rejoin":
         return this.#rejoiner.rejoin(action);
 
@@ -297,9 +307,8 @@ export class Reconciler {
     if (await this.#promoter.unlessBlocked(token, prove)) this.#again = true;
   }
 
-  /** Reports lost transactions in the background, because counting them would delay following the new primary. */
-  #reportLoss({ loss }: ActionOf<"follow">): void {
-    this.#rejoiner
+  #reportLoss({ loss }: ActionOf<"follow" | "restart">): Promise<void> {
+    return this.#rejoiner
       .reportLoss(loss ?? null)
       .catch((error: unknown) => this.#problems.warn(`could not report lost transactions: ${describeError(error)}`));
   }
@@ -331,6 +340,7 @@ export class Reconciler {
     const holder = gossip.get(state.lastGranted?.holder ?? 0);
     return {
       isRecloneAsked: this.#rejoiner.isRecloneAsked,
+      data: this.#options.dataCheck?.verdict ?? { kind: "sound" },
       whyIncomplete: this.#options.volumes?.whyNotPromotable() ?? null,
       whyReclone: this.#options.volumes?.whyReclone() ?? null,
       isTurnToRestart: isTurnToRestart({ selfId, gossip, state, now }, this.#serverMonitor.lowerThanPrimaryForMs),
@@ -348,6 +358,7 @@ export class Reconciler {
       server: Object.assign(this.#serverMonitor.sample, {
         followingToken: this.#upstream.token,
         followsUnknown: this.#upstream.isUnknown,
+        ranCrashRecovery: this.#options.dataCheck?.ranCrashRecovery === true,
         walRemovedForMs: this.#upstream.walRemovedForMs(),
         rejoining: record.rejoinUnder(seen?.markerToken ?? null) !== null,
       }),
@@ -467,12 +478,12 @@ export class Reconciler {
     this.kick();
   }
 
-  /** Handles `reinit` while the server is down. Nothing else repairs a server whose damaged files make every start fail. */
+  /** Re-clones a server that is down, after `reinit` or the loss of its checkpoint. Damaged files make every start fail. */
   async #recloneAtNextStart(): Promise<void> {
     const action = this.#decide();
     if (action.type === "rejoin") await this.#perform(action);
     else if (action.type === "track") await this.tracker.recloneStopped(action);
-    else this.#rejoiner.cancelReclone();
+    else if (this.#rejoiner.isRecloneAsked) this.#rejoiner.cancelReclone();
   }
 
   /**

@@ -164,13 +164,13 @@ export class Tracker {
     this.#ask(stage, () => this.#survey(access, stage, standby));
   }
 
-  /** Handles `reinit` while the server is down. */
+  /** Re-clones a server that is down. */
   async recloneStopped(action: Track): Promise<void> {
     const { rejoiner } = this.#options;
     const access = this.#options.server.upstreamAccess;
     const plan = access && (await this.#plan(access, action, null).catch(() => null));
     if (plan?.kind === "rejoin") await rejoiner.rejoin(plan.action);
-    else rejoiner.cancelReclone(plan?.kind === "wait" ? plan.why : undefined);
+    else if (rejoiner.isRecloneAsked) rejoiner.cancelReclone(plan?.kind === "wait" ? plan.why : undefined);
   }
 
   /** Stops all sources of WAL, so that the position that is compared cannot change. */
@@ -264,13 +264,14 @@ export class Tracker {
     await submit({ type: "standbyLeader", from, node, text: `Node ${selfName} is the standby leader because ${why}.` });
   }
 
-  #plan(access: UpstreamAccess, { token, source }: Track, end: WalPoint | null): Promise<Plan> {
+  #plan(access: UpstreamAccess, { token, source, whyDamaged }: Track, end: WalPoint | null): Promise<Plan> {
     const state = this.#options.state();
     const { record, rejoiner } = this.#options;
     const own = {
       end,
       pointedAt: record.pointedAt,
       isRecloneAsked: rejoiner.isRecloneAsked,
+      whyDamaged,
       isStuckAtSwitchPoint: this.#isStuckAtSwitchPoint,
     };
     const situation = { access, state, token, ...own };

@@ -7,6 +7,7 @@
 import { describeError } from "../../control/errors.js";
 import { leaseTimings, longestLeaseMs } from "../../control/failover/lease.js";
 import { chainOf } from "../../control/failover/lineage/lineage.js";
+import { isOutsideSet } from "../../control/failover/wal-handover.js";
 import type { Gossip, WalBound, WalOffer } from "../../control/peers/gossip.js";
 import type { Position, Recruit } from "../../control/state/promotion.js";
 import { isReleased, promotionOf } from "../../control/state/queries.js";
@@ -39,6 +40,9 @@ export interface WalBoundReporterOptions extends NodeContext {
 
 /** How long a healthy standby takes at most to report its position. An ordinary election therefore needs no bound. */
 export const usualReportMs = 200;
+
+/** An election that has the reports it needs is over long before this. */
+const stuckElectionMs = 1000;
 
 interface Found {
   readonly bound: WalBound | null;
@@ -85,14 +89,15 @@ export class WalBoundReporter {
   }
 
   #current(): Found | null {
-    const { state, selfId, lease, pledger } = this.#options;
+    const { state, selfId, lease, pledger, clock } = this.#options;
     const { phase, current: election, lastGranted } = state();
     if (phase.kind !== "recruit" || election === null || this.#mayWalChange) return null;
     const reported = pledger.positionFor(election);
     if (reported !== null) {
-      // The election has this node's position, and needs no bound. Offer the WAL only if the election has another
-      // node as its target, which may have to catch up.
-      const isWanted = phase.target !== null && phase.target !== selfId;
+      // The election has this node's position, and needs no bound. Offer the WAL only if another node may have to catch
+      // up: the election's target, or a restarted member that cannot be chosen while this node has more.
+      const isStuck = clock.now() - (this.#election?.sinceMs ?? clock.now()) >= stuckElectionMs;
+      const isWanted = (phase.target !== null && phase.target !== selfId) || (isStuck && isOutsideSet(state(), selfId));
       return isWanted ? { bound: null, offer: this.#offerUpTo(reported) } : null;
     }
     if (lastGranted?.holder !== selfId)

@@ -38,6 +38,7 @@ export function modeOf({ kind, standsInFor }: Pick<AgentConfig, "kind" | "stands
 
 /** The settings of a vote-only agent: the paths of secret files, but no secrets, hooks or logins. */
 export function withoutServer(config: AgentConfig): AgentConfig {
+  const { lastStop: _, ...server } = config.server;
   return {
     ...config,
     bootstrap: false,
@@ -45,6 +46,6 @@ export function withoutServer(config: AgentConfig): AgentConfig {
     replicationUser: "",
     markerKey: "",
     ...noHooks,
-    server: { ...config.server, postmasterPid: 0 },
+    server: { ...server, postmasterPid: 0 },
   };
 }

@@ -40,6 +40,14 @@ export class NodeRecord {
     return optionalToken(this.#state.promotedUnder);
   }
 
+  get openedUnder(): Token | null {
+    return optionalToken(this.#state.openedUnder ?? noToken);
+  }
+
+  async saveOpening(token: Token): Promise<void> {
+    if (!tokensEqual(this.openedUnder, token)) await this.#save({ openedUnder: formatToken(token) });
+  }
+
   /** True if the machine has not rebooted since the promotion. */
   get isPromotedInThisBoot(): boolean {
     return this.#state.promotedIn === this.#options.bootId;

@@ -42,6 +42,8 @@ export interface Situation {
   readonly end: WalPoint | null;
   /** True if an operator has asked for a re-clone. */
   readonly isRecloneAsked: boolean;
+  /** Why this node's data cannot be used any more. */
+  readonly whyDamaged?: string | undefined;
   /** True if the receiver kept waiting at the end of a timeline, as it does when the server aims for an abandoned one. */
   readonly isStuckAtSwitchPoint: boolean;
 }
@@ -130,6 +132,7 @@ interface Judged {
 async function judge(situation: Situation, source: RemoteServer, hasArchive = false): Promise<Judged> {
   const { access, end, isRecloneAsked, pointedAt, token } = situation;
   if (isRecloneAsked) return { verdict: { kind: "rebuild", why: "an operator asked for a re-clone" } };
+  if (situation.whyDamaged !== undefined) return { verdict: { kind: "rebuild", why: situation.whyDamaged } };
   if (end === null) {
     const isCloneOfSource = pointedAt === null || compareTokens(pointedAt, token) === 0;
     return {

@@ -70,6 +70,11 @@ export interface AgentConfig extends HookCommands {
     readonly postmasterPid: number;
     readonly dataChecksums: boolean;
     readonly configFile: string;
+    /**
+     * What pg_control said when this server started: a primary's clean shutdown, a crash that needs crash recovery, or a
+     * recovery that it resumes. Absent with the library of 0.10.0.
+     */
+    readonly lastStop?: "shutdown" | "crash" | "recovery";
     /** The socket names of the background workers; absent without a server. */
     readonly workers?: { readonly control: string; readonly sql: string };
   };

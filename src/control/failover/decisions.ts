@@ -14,6 +14,7 @@ import type { Member } from "../state/member.js";
 import type { Report } from "../state/promotion.js";
 import type { Lsn } from "../values/lsn.js";
 import type { Token } from "../values/token.js";
+import type { DataVerdict } from "./data-check.js";
 import type { LagLimits } from "./lag.js";
 import type { GrantAnswer } from "./lease.js";
 import type { LossClaim } from "./lineage/loss.js";
@@ -95,6 +96,8 @@ export interface NodeInput {
   readonly reached?: Reached | undefined;
   /** An operator wants this standby re-cloned from its primary. */
   readonly isRecloneAsked?: boolean;
+  /** Whether the data files match the WAL. Absent if they do. */
+  readonly data?: DataVerdict;
   /** The volume that this node lacks, if that rules out its promotion. */
   readonly whyIncomplete?: string | null;
   /** The damage to this standby's data that a re-clone would repair. */
@@ -139,6 +142,8 @@ export interface NodeInput {
     readonly replayDone: boolean;
     /** The server may not have read all WAL that it was handed, whatever `replayDone` says. A pledge settles that. */
     readonly hasHandedWal?: boolean;
+    /** This run of the server began with crash recovery. */
+    readonly ranCrashRecovery?: boolean;
     /** A rejoin is not complete: local WAL was destroyed, and the node is not consistent past the source's marker yet. */
     readonly rejoining?: boolean;
   };
@@ -240,6 +245,13 @@ export type NodeAction =
       readonly loss?: LossClaim | null;
       readonly text: string;
     }
+  /** Restart the server. If `token` is given, first record that the node has been cleared to follow that primary. */
+  | {
+      readonly type: "restart";
+      readonly token: Token | null;
+      readonly loss?: LossClaim | null;
+      readonly text: string;
+    }
   | {
       readonly type: "rejoin";
       readonly token: Token;
@@ -273,6 +285,8 @@ export type NodeAction =
   | {
       readonly type: "track";
       readonly token: Token;
+      /** Why this node must be re-cloned, whatever the histories say. */
+      readonly whyDamaged?: string;
       readonly source: Member | null;
       readonly keepsDelay: boolean;
       readonly text: string;

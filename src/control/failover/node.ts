@@ -330,6 +330,12 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
     const text = `an operator asked for a re-clone from ${primary.name}`;
     return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
   }
+  const damage = whyDataIsUnusable(input, token);
+  if (damage !== null) {
+    const text = `${damage}; re-cloning from ${primary.name}`;
+    const loss = claimLoss(state, token, input.selfId, branchOf(input));
+    return { type: "rejoin", token, primary, method: "rebuild", timeline, loss, text };
+  }
   const repair = repairing(input, token, primary, timeline);
   if (repair !== null) return repair;
   const { pointedAt, promotedUnder } = input;
@@ -342,6 +348,34 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
   }
   if (tokensEqual(server.followingToken, token)) return preparedList(input, token) ?? none("");
   return latePledge(input) ?? joinPrimary(input, token, primary, timeline);
+}
+
+/**
+ * Returns why this node must be re-cloned before it follows the primary of `token`, or null. A standby that has lost WAL of
+ * that same primary only has to receive it again.
+ */
+function whyDataIsUnusable({ data, pointedAt }: NodeInput, token: Token): string | null {
+  if (data === undefined || !("why" in data)) return null;
+  return data.kind === "short" && tokensEqual(pointedAt, token) ? null : data.why;
+}
+
+function branchOf({ server, pointedAt, promotedUnder }: NodeInput): Branch {
+  const { markerToken: marker, replayLsn, timeline } = server;
+  return { marker, pointedAt, promotedUnder, replayLsn, timeline };
+}
+
+const checkingData = "waiting until the data files are checked before following the new primary";
+
+/**
+ * Restarts a server that has run crash recovery, before it gets more WAL. In PostgreSQL 15 to 19, such a server can stop
+ * advancing its minimum recovery point. pg_rewind would then skip the later changes, and a lost WAL file would go unnoticed.
+ */
+function restarting(token: Token | null): Extract<NodeAction, { type: "restart" }> {
+  return {
+    type: "restart",
+    token,
+    text: "restarting this server after its crash recovery, before it receives more WAL",
+  };
 }
 
 /**
@@ -362,7 +396,7 @@ function repairing(input: NodeInput, token: Token, primary: Member, timeline: nu
  * the decision, because only then does its replay position show whether it has WAL past the switch point.
  */
 function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
-  const { state, server, pointedAt, promotedUnder } = input;
+  const { state, server, pointedAt } = input;
   // Re-clone after an unfinished rejoin, which could be completed only from the primary that it began with.
   if (server.rejoining === true && !tokensEqual(pointedAt, token)) {
     const text = `a rejoin was not completed before ${primary.name} became primary; re-cloning from it`;
@@ -381,13 +415,7 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
   // follow the new primary otherwise.
   if (isHeld && !isSpare(input))
     return pledging(input, token, `replaying all local WAL before following ${primary.name}`);
-  const branch = {
-    marker: server.markerToken,
-    pointedAt,
-    promotedUnder,
-    replayLsn: server.replayLsn,
-    timeline: server.timeline,
-  };
+  const branch = branchOf(input);
   const loss = claimLoss(state, token, input.selfId, branch);
   const verdict = (isReplayed && afterLostWal(state, branch, input.reached)) || judgeLineage(state, token, branch);
   // Rewind a delayed standby at once if it is already past the switch point. Waiting for its replay would keep
@@ -395,7 +423,9 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
   const needsRewind = isHeld && loss === null && verdict.kind === "rewind" && overshot(state, token, branch) !== null;
   if (!isReplayed && !needsRewind)
     return none("waiting until all local WAL is replayed before following the new primary");
+  if (verdict.kind !== "rebuild" && input.data?.kind === "pending") return none(checkingData);
   if (verdict.kind === "follow") {
+    if (server.ranCrashRecovery === true) return { ...restarting(token), loss };
     const text = `following ${primary.name} under token ${formatToken(token)}`;
     return { type: "follow", token, primary, loss, text };
   }
@@ -429,15 +459,17 @@ function whileRejectingConnections(input: NodeInput, token: Token, primary: Memb
   const { server, caughtUp, pointedAt } = input;
   const silent = none("the local server does not answer");
   if (!caughtUp || tokensEqual(server.followingToken, token)) return silent;
-  if (tokensEqual(pointedAt, token)) {
+  const isChecked = input.data?.kind !== "pending" && server.ranCrashRecovery !== true;
+  if (tokensEqual(pointedAt, token) && isChecked) {
     if ((server.rejectingForMs ?? 0) < stuckMs) return silent;
     const text = `the local server does not accept connections yet and may be waiting for WAL: following ${primary.name} under token ${formatToken(token)} again`;
     return { type: "follow", token, primary, text };
   }
   if (server.inRecovery === true) return joinPrimary(input, token, primary, timeline);
   if (!server.replayDone) return silent;
-  // An unfinished rejoin can only be completed from the primary that it began with, so re-clone the node.
-  const method = server.rejoining === true ? "rebuild" : "rewind";
+  // An unfinished rejoin can only be completed from the primary that it began with, so re-clone the node. So is one whose
+  // data files cannot be checked, because its position is unknown.
+  const method = server.rejoining === true || input.data?.kind === "pending" ? "rebuild" : "rewind";
   const text = `the local server does not accept connections and has no more WAL: ${method} from ${primary.name}`;
   return { type: "rejoin", token, primary, method, timeline, text };
 }
@@ -523,7 +555,13 @@ function inStandbyCluster(input: NodeInput, token: Token, leaderId: NodeId | nul
 }
 
 function tracking(input: NodeInput, token: Token, source: Member | null): NodeAction {
-  return { type: "track", token, source, keepsDelay: isSpare(input), text: "" };
+  const { data, server } = input;
+  const track = { type: "track", token, source, keepsDelay: isSpare(input), text: "" } as const;
+  if (input.isRecloneAsked === true) return track;
+  if (data?.kind === "ahead" || data?.kind === "no-checkpoint") return { ...track, whyDamaged: data.why };
+  if (data?.kind === "pending") return none(checkingData);
+  if (server.ranCrashRecovery !== true) return track;
+  return server.replayDone ? restarting(null) : none("waiting for the end of crash recovery");
 }
 
 // For the caller of `decideNode`.

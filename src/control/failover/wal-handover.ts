@@ -4,6 +4,7 @@
  */
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { WalOffer } from "../peers/gossip.js";
+import type { ControlState } from "../state/control-state.js";
 import type { Position } from "../state/promotion.js";
 import { isElectable, memberById, nodeName, promotionOf } from "../state/queries.js";
 import { compareLsn, type Lsn } from "../values/lsn.js";
@@ -24,7 +25,7 @@ export interface SourcedOffer {
 
 /**
  * The offers that `taker` should consider, beginning with the last primary's. Every candidate takes the WAL of a node that is
- * too slow to be promoted itself. Only the election's target takes the WAL of a node that could be.
+ * too slow to be promoted itself, or is outside the set. Only the election's target takes the WAL of a node that could be.
  */
 export function offersTo(input: Pick<LeaderInput, "state" | "gossip" | "now">, taker: NodeId): SourcedOffer[] {
   const { phase, current, lastGranted, members, leaseMs } = input.state;
@@ -34,15 +35,23 @@ export function offersTo(input: Pick<LeaderInput, "state" | "gossip" | "now">, t
     const { walBound, standbyOffer } = input.gossip.get(id)?.gossip ?? {};
     if (standbyOffer === undefined || !tokensEqual(standbyOffer.election, current)) continue;
     const isTarget = phase.kind === "recruit" && phase.target === taker;
-    if (walBound !== undefined || isTarget) offers.push({ source: id, offer: standbyOffer.offer });
+    if (walBound !== undefined || isOutsideSet(input.state, id) || isTarget)
+      offers.push({ source: id, offer: standbyOffer.offer });
   }
   return offers.filter(({ source }) => source !== taker && heardWithin(input, source, leaseMs));
 }
 
+/** True of a node that an election does not choose. It can still have commits that a restarted member has lost. */
+export function isOutsideSet({ durability }: ControlState, id: NodeId): boolean {
+  return durability.inForce !== null && !durability.members.includes(id);
+}
+
 /** Returns the action of a standby that lacks offered WAL and may take it now, or null. */
-export function takingWal({ state, selfId, server, pointedAt, offered }: NodeInput): NodeAction | null {
+export function takingWal({ state, selfId, server, pointedAt, offered, data }: NodeInput): NodeAction | null {
   const self = memberById(state, selfId);
   if (!offered || state.lastGranted?.holder === selfId || !isElectable(self)) return null;
+  // A former primary takes no WAL before its data files are checked and it has restarted (see `joinPrimary`).
+  if (server.ranCrashRecovery === true || (data !== undefined && data.kind !== "sound")) return null;
   const { source, offer, hasExited, receivedLsn } = offered;
   // Take WAL only during an election, or just before it if the primary's server has exited. Once a node is chosen, more
   // WAL could only put this one past the switch point.

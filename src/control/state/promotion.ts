@@ -95,6 +95,10 @@ export const reportSchema = s.variant("kind", [
     isUnverified: s.optional(v.literal(true)),
     /** This node may have confirmed WAL up to here, but it is damaged after `lsn`. */
     damagedUpTo: s.optional(s.lsn),
+    /** Present if the data files are ahead of the WAL, or have yet to be checked for that. Absent before 0.11.0. */
+    dataCheck: s.optional(v.picklist(["pending", "ahead"])),
+    /** Where this node's WAL left the history of `token`, if the rest is from promotions of its own that never opened. */
+    unopenedFrom: s.optional(s.openObject({ token: s.token, lsn: s.lsn })),
     /** How long the pledge took. It writes to the disks that a promotion needs. */
     pledgeMs: s.optional(s.counter),
   }),
@@ -103,7 +107,8 @@ export const reportSchema = s.variant("kind", [
    * stored before the first destructive step. Such a node never counts as a position.
    */
   s.openObject({ kind: v.literal("rejoining") }),
-  s.openObject({ kind: v.literal("unable"), why: s.longText }),
+  /** With `isFinal`, the node will have no position until it is re-cloned. */
+  s.openObject({ kind: v.literal("unable"), why: s.longText, isFinal: s.optional(v.literal(true)) }),
 ]);
 export type Report = s.Infer<typeof reportSchema>;
 

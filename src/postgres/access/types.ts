@@ -96,6 +96,8 @@ export interface ConfigParser extends Pick<ServerAccess, "fileSettings" | "loade
 /** All methods throw `ServerError`. */
 export interface ServerAccess {
   readonly sql: Session;
+  /** Runs one statement in another database. The worker then has to reconnect, so this is for rare questions. */
+  readonly queryIn: <T extends Row>(database: string, text: string, values: readonly unknown[]) => Promise<T[]>;
   readonly parser: ConfigParser;
   /** Sends the control worker a command that has no equivalent in SQL. */
   readonly askWorker: <T>(...words: string[]) => Promise<T>;

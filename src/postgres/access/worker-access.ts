@@ -44,6 +44,7 @@ export function createWorkerAccess(workers: Workers, options: AccessOptions): Se
   };
   return {
     sql,
+    queryIn: (database, text, values) => sql.queryIn(database, text, values),
     parser,
     askWorker: (...words) => channel.request(words, probeMs),
     status,

@@ -41,6 +41,13 @@ export class WorkerSession implements Session {
     });
   }
 
+  queryIn<T extends Row>(database: string, text: string, values: readonly unknown[]): Promise<T[]> {
+    return this.#queue.run(async () => {
+      await this.#connect(database);
+      return this.#query<T>(text, values).finally(() => this.#channel.disconnect());
+    });
+  }
+
   queryAuthFile<T extends Row>(path: string, text: string): Promise<T[]> {
     return this.run(() => this.#request<T>("query-auth-file", [text, path]));
   }

@@ -34,6 +34,9 @@ export interface ControlFileDetails extends ControlFile {
   /** Bytes in one WAL segment. */
   readonly walSegmentBytes: number;
   readonly walPageBytes: number;
+  readonly dataPageBytes: number;
+  /** When the last checkpoint began, by the wall clock of the primary that wrote it. */
+  readonly checkpointAtMs: number;
   readonly walLogHints: boolean;
   /** How far a standby must replay to be consistent; "0/0" on a primary. */
   readonly minRecoveryPoint: string;
@@ -55,8 +58,12 @@ const states = [
   "in production",
 ] as const;
 
-/** The byte offsets of the fields that have moved. `limits` is the first of five, and the segment size follows `walPageBytes`. */
+/**
+ * The byte offsets of the fields that have moved. `limits` is the first of five. The size of a data page follows
+ * `floatFormat`, and the segment size follows `walPageBytes`.
+ */
 const layout13 = {
+  checkpointTime: 104,
   minRecoveryPoint: 136,
   minRecoveryPointTimeline: 144,
   backupStartPoint: 152,
@@ -76,6 +83,7 @@ const layouts: Readonly<Record<number, Layout>> = {
   1700: layout13,
   1800: { ...layout13, crc: 292 },
   1905: {
+    checkpointTime: 112,
     minRecoveryPoint: 144,
     minRecoveryPointTimeline: 152,
     backupStartPoint: 160,
@@ -152,6 +160,8 @@ export function parseControlFile(bytes: Buffer, path: string): ControlFileDetail
       max_prepared_transactions: int32(at.limits + 12),
       max_locks_per_transaction: int32(at.limits + 16),
     },
+    dataPageBytes: int32(at.floatFormat + 8),
+    checkpointAtMs: Number(int64(at.checkpointTime)) * 1000,
     walPageBytes: int32(at.walPageBytes),
     walSegmentBytes: int32(at.walPageBytes + 4),
     dataChecksums: int32(at.dataChecksums) !== 0,
@@ -197,6 +207,15 @@ export function recordedLimits(pgdata: string): StandbyLimits | null {
 export function isConsistentAt(pgdata: string, lsn: Lsn): boolean | null {
   const control = readWhileRunning(pgdata);
   return control && !control.isUnfinishedBackup && compareLsn(lsn, control.minRecoveryPoint) >= 0;
+}
+
+/**
+ * Returns the minimum recovery point of a standby that has once replayed past `lsn`, or null. The point of an unfinished
+ * backup is only where its replay has yet to get.
+ */
+export function replayedPast(control: ControlFileDetails, lsn: Lsn): Lsn | null {
+  if (control.isUnfinishedBackup) return null;
+  return compareLsn(control.minRecoveryPoint, lsn) > 0 ? control.minRecoveryPoint : null;
 }
 
 /** True if the server last exited without a clean shutdown. False if its directory is missing or damaged. */

@@ -8,8 +8,10 @@ import { markDurably, removeFileSync, replaceFileDurably } from "../../storage/d
 import { lastConfigFile } from "../config/settings.js";
 import { isThere, makeDirectory, makeLinksAbsolute, moveOut } from "../directory/entries.js";
 import { surveyLayout } from "../directory/layout.js";
+import type { ControlFileDetails } from "../formats/control-file.js";
 import { runSingleUserRecovery, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../start-orders.js";
+import { filesAhead } from "../wal/pages-ahead.js";
 import { PrepareError } from "./errors.js";
 import type { Rejoin } from "./rejoin.js";
 import { writeLayout } from "./state.js";
@@ -54,13 +56,20 @@ async function recover(rejoin: Rejoin, intent: RejoinIntent): Promise<string | n
   const after = rejoin.readControl(rejoin.pgdata);
   if (isUnable(after)) return after.why;
   // Recovery is complete even if the session that follows it could not start.
-  if (after.state === "shut down") return null;
+  if (after.state === "shut down") return whyFilesAreAhead(rejoin.pgdata, after);
   if (failure === null) return `after crash recovery the server is "${after.state}"`;
   // A re-clone cannot help a server that was killed or that failed before reading its data, usually on its configuration.
   const hasReadData = failure.lastLines.some((line) => /database system (was|shutdown was)|PANIC|WAL redo/.test(line));
   const wasKilled = failure.exit?.signal === "SIGKILL" || failure.exit?.signal === "SIGTERM";
   if (!hasReadData || wasKilled) throw failure;
   return `crash recovery failed: ${failure.message}`;
+}
+
+/** pg_rewind would not find a page whose WAL the disk has lost. The checkpoint that ends recovery follows the last record. */
+async function whyFilesAreAhead(pgdata: string, control: ControlFileDetails): Promise<string | null> {
+  const search = { endLsn: control.checkpointLsn, trustsFileTimes: false };
+  for await (const { path } of filesAhead(pgdata, control, search)) return `${path} is newer than this node's WAL`;
+  return null;
 }
 
 /** Waits for processes of the old server to release the data directory. Returns any other failure. */

@@ -2,7 +2,7 @@
 import type { ProcessSample } from "../../control/server/stalls/standby-sample.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { Deadline } from "../deadline.js";
-import { isConsistentAt } from "../formats/control-file.js";
+import { isConsistentAt, pollControlFile, replayedPast } from "../formats/control-file.js";
 import type { ServerObservation } from "../observation.js";
 import { openFilesOf, storageWaitsOf } from "../os/process-activity.js";
 import { childrenOf, processorTicksOf, serversIn, statFields, titleOf } from "../os/processes.js";
@@ -58,13 +58,17 @@ export class StartupProcess {
    */
   async end(
     ask: () => Promise<ReplayEnd>,
-  ): Promise<Pick<ServerObservation, "inRecovery" | "replayDone" | "replayLsn" | "timeline"> | null> {
+  ): Promise<Pick<ServerObservation, "inRecovery" | "replayDone" | "replayLsn" | "timeline" | "shortWal"> | null> {
     if (this.#restsForMs() < restTimeoutMs) return null;
     const { lsn, timeline, atEnd } = await ask();
     const isConsistent = atEnd ? isConsistentAt(this.#pgdata, lsn) : null;
     if (isConsistent === null) return null;
-    if (!isConsistent) return { inRecovery: null, replayDone: true, replayLsn: null, timeline: null };
-    return { inRecovery: true, replayDone: true, replayLsn: lsn, timeline };
+    if (isConsistent) return { inRecovery: true, replayDone: true, replayLsn: lsn, timeline };
+    const control = await pollControlFile(this.#pgdata);
+    if (control === null) return null;
+    const minRecoveryLsn = replayedPast(control, lsn);
+    const short = minRecoveryLsn !== null && { shortWal: { endLsn: lsn, timeline, minRecoveryLsn } };
+    return { inRecovery: null, replayDone: true, replayLsn: null, timeline: null, ...short };
   }
 }
 

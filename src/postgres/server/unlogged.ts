@@ -1,10 +1,9 @@
 /** Measures unlogged tables and sequences by their files, which covers every database without connecting to any. */
 import type { Dirent } from "node:fs";
-import { open, readdir, stat } from "node:fs/promises";
+import { open, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { isMissing } from "../../storage/durable-file.js";
-import { readText } from "../../storage/limited-read.js";
 import { entries, entriesSync } from "../../storage/walk.js";
+import { databaseDirectories, orIfMissing } from "../directory/databases.js";
 
 /** The special space at the end of a sequence's only page: SEQ_MAGIC in the machine's byte order, padded to eight bytes. */
 const sequenceMagic = Buffer.from(Uint32Array.of(0x1717, 0).buffer);
@@ -53,26 +52,6 @@ async function isTableOrSequence(initFork: string): Promise<boolean> {
   return end.equals(sequenceMagic);
 }
 
-async function databaseDirectories(pgdata: string): Promise<string[]> {
-  const major = (await readText(join(pgdata, "PG_VERSION"))).trim();
-  const spaces = await children([join(pgdata, "pg_tblspc")], isOid);
-  const versions = await children(spaces, (name) => name.startsWith(`PG_${major}_`));
-  return children([join(pgdata, "base"), ...versions], isOid);
-}
-
-function isOid(name: string): boolean {
-  return /^\d+$/.test(name);
-}
-
-async function children(parents: readonly string[], matches: (name: string) => boolean): Promise<string[]> {
-  const paths: string[] = [];
-  for (const parent of parents) {
-    const names = await readdir(parent).catch(orIfMissing([]));
-    paths.push(...names.filter(matches).map((name) => join(parent, name)));
-  }
-  return paths;
-}
-
 async function mainForkBytes(path: string): Promise<number> {
   let total = 0;
   for (let segment = 0; ; segment++) {
@@ -84,12 +63,4 @@ async function mainForkBytes(path: string): Promise<number> {
 
 function sizeOf(path: string): Promise<number> {
   return stat(path).then(({ size }) => size, orIfMissing(0));
-}
-
-/** Tables and databases can be dropped during the scan. */
-function orIfMissing<T>(fallback: T): (error: unknown) => T {
-  return (error) => {
-    if (isMissing(error)) return fallback;
-    throw error;
-  };
 }

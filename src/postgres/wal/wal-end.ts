@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { ServerError } from "../errors.js";
-import { type ControlFileDetails, pollControlFile } from "../formats/control-file.js";
+import { type ControlFileDetails, pollControlFile, replayedPast } from "../formats/control-file.js";
 import { Pages, scanRecords } from "../formats/record-scan.js";
 import { isSegmentName, timelineOf } from "../formats/wal-chain.js";
 import { endsInsideRecord } from "./damaged-wal.js";
@@ -63,7 +63,8 @@ export async function findReceivedWal(
     receivedLsn === null ||
     compareLsn(receivedLsn, endLsn) <= 0 ||
     (await endsInsideRecord({ ...control, directory, timeline }, endLsn, receivedLsn));
-  return { endLsn, damagedUpTo: isSound ? null : receivedLsn };
+  // After a restart, only the minimum recovery point shows that there was more.
+  return { endLsn, damagedUpTo: isSound ? replayedPast(control, endLsn) : receivedLsn };
 }
 
 async function scanEnd(pgdata: string, timeline: number, known: bigint) {

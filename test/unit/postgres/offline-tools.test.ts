@@ -100,7 +100,13 @@ describe("the reader of pg_control", () => {
       const endAt = (lsn: string) =>
         waitFor("the startup process to be idle", () => startup.end(async () => ({ lsn, timeline: 2, atEnd: true })));
       assert.deepEqual(await endAt("1/100"), { inRecovery: true, replayDone: true, replayLsn: "1/100", timeline: 2 });
-      assert.deepEqual(await endAt("1/FF"), { inRecovery: null, replayDone: true, replayLsn: null, timeline: null });
+      assert.deepEqual(await endAt("1/FF"), {
+        inRecovery: null,
+        replayDone: true,
+        replayLsn: null,
+        timeline: null,
+        shortWal: { endLsn: "1/FF", timeline: 2, minRecoveryLsn: "1/100" },
+      });
     } finally {
       left.kill("SIGKILL");
       // Until then nobody can write to its program.

@@ -8,6 +8,7 @@
 
 import type { NodeId } from "../../../raft/types.js";
 import { predatesGeneration } from "../../generation/rules.js";
+import type { Gossip } from "../../peers/gossip.js";
 import { isBehind } from "../../peers/heard.js";
 import { continuesOrigin } from "../../standby-cluster/origin.js";
 import type { ControlState } from "../../state/control-state.js";
@@ -114,7 +115,9 @@ function judge(input: LeaderInput, claims: readonly Claim[], claim: Claim): Verd
   const { report } = claim;
   // A bound comes from a standby's files or, from a holder that has not opened, from its agent's memory.
   const isOwnWal = report !== null && hasWritten(state, claim);
-  if (isBehindItself(input, claim) || (isOwnWal && isBehindReaders(input, claims, claim))) {
+  // A standby's minimum recovery point says how much it has lost, but a primary's pages do not.
+  const isBehindPages = report?.dataCheck === "ahead" && report.damagedUpTo === undefined;
+  if (isBehindPages || isBehindItself(input, claim) || (isOwnWal && isBehindReaders(input, claims, claim))) {
     return { ceiling: null, remark: "its disk has lost WAL or was restored to an earlier state", hasLostWal: true };
   }
   const verdict = atFaceValue(state, claim);
@@ -152,19 +155,14 @@ function isForeign(state: ControlState, claim: Claim): boolean {
 
 /**
  * The part of a claim that can outweigh a restarted node's. That excludes what a failed promotion has written, because no other
- * node could fetch it, and its node would be chosen for ever.
+ * node could fetch it, and its node would be chosen for ever. It includes what a standby has replayed before its disk lost it.
  */
 function asRival(state: ControlState, claim: Claim): Point | null {
-  if (!state.durability.members.includes(claim.node) || isForeign(state, claim)) return null;
-  const timeline = promotionOf(state, claim.token)?.timeline ?? claim.timeline;
-  return timeline === claim.timeline ? beforeUnopened(state, claim) : null;
-}
-
-/** Goes back to the last promotion that is known to have opened. Returns null if a switch point on the way is not known. */
-function beforeUnopened(state: ControlState, point: Point): Point | null {
-  const promotion = promotionOf(state, point.token);
-  if (promotion === undefined || promotion.hasOpened === true) return point;
-  return promotion.forkLsn === null ? null : beforeUnopened(state, { token: promotion.parent, lsn: promotion.forkLsn });
+  const { report, token } = claim;
+  if (isForeign(state, claim)) return null;
+  if (report?.unopenedFrom !== undefined) return report.unopenedFrom;
+  if ((promotionOf(state, token)?.timeline ?? claim.timeline) !== claim.timeline) return null;
+  return { token, lsn: (report?.dataCheck === "ahead" && report.damagedUpTo) || claim.lsn };
 }
 
 /** Whether the node was the primary that wrote the end of this WAL. It has then been restarted, and has only its files to go by. */
@@ -205,16 +203,27 @@ function isBehindReaders({ state, gossip }: LeaderInput, claims: readonly Claim[
 }
 
 /**
- * Whether a member of the set that has not answered may still do so. It could show that another node's disk has lost WAL.
- * The wait is limited, because a cluster must also survive the restart of one node while another is down.
+ * Whether a node that has not answered may still do so. It could show that another node's disk has lost WAL.
+ *
+ * A member of the set is awaited for as long as its agent is heard, however long its recovery takes. Only silence ends the
+ * wait, because a cluster must also survive the restart of one node while another's host is lost. Any other node is awaited
+ * only while its server runs, because it may have left the set for a fault that lasts.
  */
 function mayBeContradicted(input: LeaderInput, claims: readonly Claim[]): boolean {
   const { state, reports, gossip, now, phaseSinceMs } = input;
-  return electors(input).some(({ id }) => {
-    if (claims.some(({ node }) => node === id) || reports.get(id)?.kind === "rejoining") return false;
-    const missedSinceMs = Math.min(phaseSinceMs, gossip.get(id)?.receivedAtMs ?? phaseSinceMs);
-    return now - missedSinceMs <= holderWaitMs(state.leaseMs);
+  const set = electors(input);
+  return state.members.some((member) => {
+    const report = reports.get(member.id);
+    const hasNothing = report?.kind === "rejoining" || (report?.kind === "unable" && report.isFinal === true);
+    if (member.kind !== "data" || hasNothing || claims.some(({ node }) => node === member.id)) return false;
+    const heard = gossip.get(member.id);
+    if (now - (heard?.receivedAtMs ?? phaseSinceMs) > holderWaitMs(state.leaseMs)) return false;
+    return set.includes(member) || (heard !== undefined && isRecovering(heard.gossip));
   });
+}
+
+function isRecovering({ state, facts }: Gossip): boolean {
+  return !["stopped", "rejoining", "cloning", "removed"].includes(state) && facts?.cannotWrite !== true;
 }
 
 // The last primary, while its server is down

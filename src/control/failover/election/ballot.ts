@@ -6,7 +6,7 @@ import { continuesOrigin } from "../../standby-cluster/origin.js";
 import type { ControlState } from "../../state/control-state.js";
 import type { Member } from "../../state/member.js";
 import type { Recruit } from "../../state/promotion.js";
-import { isElectable, majorityOf, memberById, nodeName } from "../../state/queries.js";
+import { isElectable, majorityOf, memberById, nodeName, whyNotElectable } from "../../state/queries.js";
 import type { LeaderInput } from "../decisions.js";
 import { dataVoters, electors } from "../presence.js";
 import { isReserve } from "../quorum/sync-set.js";
@@ -49,8 +49,29 @@ export function ballotOf(input: LeaderInput, recruit: Recruit, admitted: Admitte
   const candidates = isWaived
     ? withOrigin(state, recruit, candidatesAmong(admitted, contenders.filter(isElectable)))
     : continuing;
-  const eligible = candidates.filter(({ member }) => isElectable(member));
+  const electable = candidates.filter(({ member }) => isElectable(member));
+  const eligible = electable.filter((candidate) => hasUsableData(recruit, candidate, electable));
   return { ...counted, admitted, isWaived, contenders, candidates, eligible };
+}
+
+/**
+ * Whether the candidate's data files allow its promotion. Accepting a loss ends the wait for their check. Files that are ahead
+ * of the WAL can show wrong rows, so that node must also be named, or be the only choice. PostgreSQL cannot promote a standby
+ * before its minimum recovery point.
+ */
+function hasUsableData(recruit: Recruit, { node, report }: Candidate, rivals: readonly Candidate[]): boolean {
+  if (report.dataCheck === undefined) return true;
+  if (!recruit.allowDataLoss) return false;
+  if (report.dataCheck === "pending") return true;
+  const isOnlyChoice = rivals.every((rival) => rival.report.dataCheck === "ahead");
+  return report.damagedUpTo === undefined && (recruit.target === node || isOnlyChoice);
+}
+
+/** Says why a candidate is not eligible. The text follows its name. */
+export function whyIneligible({ member, report }: Candidate): string {
+  const data =
+    report.dataCheck === "pending" ? "is checking its data files" : "has data files that are ahead of its WAL";
+  return whyNotElectable(member) ?? data;
 }
 
 /**

@@ -7,12 +7,12 @@ import { hasSet } from "../../durability/rules.js";
 import { lastAdvanceMs } from "../../peers/advance.js";
 import type { Member } from "../../state/member.js";
 import type { Recruit } from "../../state/promotion.js";
-import { describeUnelectable, isForHolderOnly, whyNotElectable } from "../../state/queries.js";
+import { isElectable, isForHolderOnly } from "../../state/queries.js";
 import { tokensEqual } from "../../values/token.js";
 import type { LeaderInput } from "../decisions.js";
 import { compareHandicaps, handicapWorthLossOf } from "../handicap.js";
 import { holderWaitMs } from "../lease.js";
-import type { Ballot } from "./ballot.js";
+import { type Ballot, whyIneligible } from "./ballot.js";
 import { type Candidate, comparePoints, hasShutdownCheckpoint, highest } from "./evidence.js";
 import { isWithinLag } from "./loss.js";
 import { byFitness, byRank, bySuitability, preferred } from "./rank.js";
@@ -42,7 +42,7 @@ export function choose(input: LeaderInput, recruit: Recruit, ballot: Ballot, may
  */
 function chooseInQuorumMode(input: LeaderInput, recruit: Recruit, ballot: Ballot, first: Candidate): Choice {
   const { admitted, requirement, eligible } = ballot;
-  const { name, tags } = first.member;
+  const { name } = first.member;
   const choiceOf = (chosen: Candidate, ifBehind: string): Choice => ({
     chosen,
     remark: comparePoints(chosen, first) < 0 ? ifBehind : "",
@@ -57,15 +57,20 @@ function chooseInQuorumMode(input: LeaderInput, recruit: Recruit, ballot: Ballot
     .sort((a, b) => bySuitability(input, recruit, a, b) || byRank(input, a, b));
   const chosen = better.find((candidate) => shortfall(admitted, requirement, candidate) === 0) ?? usual;
   if (chosen !== undefined) return choiceOf(chosen, `Node ${name} has more WAL, but no further acknowledged commit.`);
-  const remedy = tags.nofailover ? `remove the ${tags.delayed ? "delay" : "tag"}` : "end the maintenance";
-  return { why: `${name} has the best position but ${whyNotElectable(first.member)}; ${remedy} or allow data loss` };
+  return { why: `${name} has the best position but ${whyIneligible(first)}; ${remedyFor(first)} or allow data loss` };
+}
+
+function remedyFor({ member, report }: Candidate): string {
+  const { tags } = member;
+  if (isElectable(member)) return report.dataCheck === "pending" ? "wait" : "bring back a node that has its WAL";
+  return tags.nofailover ? `remove the ${tags.delayed ? "delay" : "tag"}` : "end the maintenance";
 }
 
 /** Asynchronous mode: the best eligible position wins, unless its node is unlikely to serve. */
 function chooseInAsyncMode(input: LeaderInput, recruit: Recruit, ballot: Ballot, mayCatchUp: MayCatchUp): Choice {
   const { candidates, eligible } = ballot;
   if (eligible.length === 0) {
-    const reasons = describeUnelectable(candidates.map(({ member }) => member));
+    const reasons = candidates.map((candidate) => `${candidate.member.name} ${whyIneligible(candidate)}`).join(", ");
     return { why: `no node that reported can be promoted: ${reasons}` };
   }
   const isForced = ({ id }: Member) => recruit.allowDataLoss && id === recruit.target;

@@ -27,6 +27,8 @@ export type Election =
   /** `isOverLagLimit` is set if only the last primary or an operator is likely to end the wait. */
   | { readonly ready: false; readonly why: string; readonly isOverLagLimit?: true };
 
+const aheadText = 'Its data files are ahead of its WAL, so it can have wrong rows; run "pg_replica compare".';
+
 export function elect(input: LeaderInput, recruit: Recruit): Election {
   // 1. Admit evidence.
   const admitted = admit(input);
@@ -56,6 +58,7 @@ export function elect(input: LeaderInput, recruit: Recruit): Election {
   const text = describeChoice(input, recruit, ballot, chosen, [
     lag.text && `It ${lag.text}.`,
     choice.remark,
+    chosen.report.dataCheck === "ahead" ? aheadText : "",
     crash.remark,
     mayLoseCommits ? disabledSubscriptionsText : "",
   ]);

@@ -8,7 +8,7 @@ import { handicapOf } from "../handicap.js";
 import { hasPrimaryExited, heardWithin, isActive } from "../presence.js";
 import { plannedLimitMs } from "../switchover.js";
 import type { Ballot } from "./ballot.js";
-import { candidatesAmong, hasAllWal } from "./evidence.js";
+import { type Candidate, candidatesAmong, hasAllWal } from "./evidence.js";
 
 export function whyReportsAreAwaited(input: LeaderInput, recruit: Recruit, ballot: Ballot): string | null {
   const late = isWinnerCertain(input, recruit, ballot) ? null : stragglers(input, ballot);
@@ -42,10 +42,11 @@ function isWinnerCertain(input: LeaderInput, { target }: Recruit, { admitted, co
   return favorite !== undefined && handicapOf(input, favorite.member) === "fit" && hasAllWal(admitted, favorite);
 }
 
-function plannedTarget(input: LeaderInput, recruit: Recruit, { admitted }: Ballot): string | null {
+function plannedTarget(input: LeaderInput, recruit: Recruit, { admitted, eligible }: Ballot): string | null {
   const { state, now, phaseSinceMs, reports } = input;
   const target = memberById(state, recruit.target ?? 0);
-  if (target === undefined || candidatesAmong(admitted, [target]).length > 0) return null;
+  const isReady = (candidate: Candidate) => candidate.report.dataCheck === undefined || eligible.includes(candidate);
+  if (target === undefined || candidatesAmong(admitted, [target]).some(isReady)) return null;
   if (isForHolderOnly(state, recruit))
     return `automatic failover is paused; waiting for ${target.name}, the last primary`;
   if (recruit.reason !== "switchover" || now - phaseSinceMs > plannedLimitMs(state.leaseMs)) return null;

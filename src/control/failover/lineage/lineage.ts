@@ -9,6 +9,7 @@
  * Enforces invariant diverged-never-follows.
  */
 
+import type { NodeId } from "../../../raft/types.js";
 import type { Reached } from "../../peers/gossip.js";
 import { isBehind } from "../../peers/heard.js";
 import type { ControlState } from "../../state/control-state.js";
@@ -247,6 +248,24 @@ export function chainOf(state: ControlState, from: Token): Chain {
     promotion = promotionOf(state, promotion.parent);
   }
   return { tokens, promotions };
+}
+
+/**
+ * Returns the promotion whose history a node has left with promotions of its own that never opened, or null if its WAL does
+ * not end in one. It has acknowledged no commit since.
+ * @param openedUnder the node's own record, because the log learns of an opening only after the first commits
+ */
+export function beforeUnopened(
+  state: ControlState,
+  { selfId, openedUnder }: { readonly selfId: NodeId; readonly openedUnder: Token | null },
+  branch: Omit<Branch, "replayLsn">,
+): { readonly token: Token; readonly timeline: number } | null {
+  const own = newestOf(branch);
+  const served = (own === null ? [] : chainOf(state, own).promotions).find(
+    ({ holder, hasOpened, token }) => holder !== selfId || hasOpened === true || tokensEqual(token, openedUnder),
+  );
+  if (served === undefined || served.timeline === null || tokensEqual(served.token, own)) return null;
+  return (branch.timeline ?? 0) > served.timeline ? { token: served.token, timeline: served.timeline } : null;
 }
 
 /** A timeline switch point. */

@@ -131,6 +131,7 @@ export class Node {
     this.server = {
       observe: async () => ({ ...this.seen }),
       handedWal: { write: unexpected, wake: unexpected },
+      findFileAhead: unexpected,
       pledge: async () => ({ lsn: "0/100", timeline: 1, markerToken: this.seen.markerToken, lastPrimaryLsn: null }),
       promote: async () => {
         this.events.push("promote");

@@ -255,7 +255,21 @@ test("a new primary opens as soon as a standby has its WAL, without waiting for 
   const node = await proving();
   node.flushed = true;
   await node.clock.advance(2);
+  await settle();
   assert.ok(node.supervisor.writable);
+});
+
+test("a new primary in quorum mode accepts no write before its opening is on its disk", async () => {
+  const node = await proving();
+  const disk = Promise.withResolvers<void>();
+  node.disk = disk.promise;
+  node.flushed = true;
+  await node.clock.advance(10);
+  assert.ok(!node.supervisor.writable);
+  disk.resolve();
+  await node.clock.advance(1);
+  await settle();
+  assert.deepEqual([node.supervisor.writable, node.saved.openedUnder], [true, node.saved.promotedUnder]);
 });
 
 test("a new primary whose standbys stay away tries again only at the next poll", async () => {

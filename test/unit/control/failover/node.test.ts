@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { memberViews, splitAddress } from "../../../../src/control/diagnosis/view.js";
+import type { DataVerdict } from "../../../../src/control/failover/data-check.js";
 import type { NodeAction, NodeInput } from "../../../../src/control/failover/decisions.js";
 import { leaseTimings } from "../../../../src/control/failover/lease.js";
 import { describeManualPromotion, markerOf } from "../../../../src/control/failover/lineage/lineage.js";
@@ -512,6 +513,34 @@ test("divergence: a former primary that ends before its successor's switch point
   const server = { markerToken: own, replayLsn: "0/300", timeline: 3 };
   const action = decideNode(nodeInput(cluster.state, { promotedUnder: own, server }));
   assert.deepEqual([rejoins(action), "unpromotedOn" in action], ["rebuild", false]);
+});
+
+// Checks invariant data-follows-wal.
+test("a former primary follows only when its data files are checked, and restarts first after crash recovery", () => {
+  const cluster = steadyCluster();
+  const own = cluster.failover(2, cluster.first, 3, "0/200");
+  cluster.failover(3, own, 4, "0/400");
+  const judge = (data: DataVerdict, more = {}) => {
+    const server = { markerToken: own, replayLsn: "0/400", timeline: 3, ...more };
+    return decideNode(nodeInput(cluster.state, { promotedUnder: own, data, server }));
+  };
+  is(judge({ kind: "sound" }), "follow");
+  is(judge({ kind: "sound" }, { ranCrashRecovery: true }), "restart");
+  is(judge({ kind: "pending" }), "none");
+  is(judge({ kind: "pending" }, { replayLsn: "0/500" }), "none");
+  assert.equal(rejoins(judge({ kind: "sound" }, { replayLsn: "0/500", ranCrashRecovery: true })), "rewind");
+  assert.equal(rejoins(judge({ kind: "ahead", why: "" }, { replayLsn: "0/500" })), "rebuild");
+  assert.equal(rejoins(judge({ kind: "no-checkpoint", why: "" }, { reachable: false, inRecovery: null })), "rebuild");
+});
+
+test("a standby that ends before its minimum recovery point streams again from the same primary, and is re-cloned from another", () => {
+  const cluster = steadyCluster();
+  const server = { reachable: false, inRecovery: null, replayLsn: null, replayDone: true, rejectingForMs: 5000 };
+  const data = { kind: "short", why: "" } as const;
+  const judge = () => decideNode(nodeInput(cluster.state, { pointedAt: cluster.first, data, server }));
+  is(judge(), "follow");
+  cluster.failover(3, cluster.first, 3, "0/200");
+  assert.equal(rejoins(judge()), "rebuild");
 });
 
 test("divergence: a standby of an abandoned promotion follows only if it has no WAL past either switch point", () => {

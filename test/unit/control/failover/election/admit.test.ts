@@ -58,7 +58,7 @@ test("an earlier primary's shutdown checkpoint proves nothing about its successo
 test("a standby without a replay position does not put the last primary's disk in doubt", () => {
   const cluster = quorumCluster();
   cluster.begin();
-  const gossip = heard({ 2: { token: cluster.first, replayLsn: null, receiveLsn: null } });
+  const gossip = heard({ 2: { token: cluster.first, replayLsn: null, receiveLsn: null } }, 60_000);
   const { admitted, found } = reported(cluster, { 1: at(cluster.first, "0/200") }, { gossip, phaseSinceMs: 0 });
   assert.equal(hasEveryCommit(admitted, found[0]), true);
 });
@@ -156,4 +156,56 @@ test("a restarted standby counts only when the primary has answered or is given 
   assert.equal(elect(cluster, restarted, { phaseSinceMs: 0 }), "promote 2");
   assert.equal(elect(cluster, { 1: at(token, "0/300"), ...standbys() }), "promote 2");
   assert.equal(elect(cluster, { 1: at(token, "0/300"), ...restarted }), "promote 1");
+});
+
+test("a recovered primary waits for a member that is heard, however long the election has lasted", () => {
+  const heardAgo = (ms: number) => (token: Token) => heard({ 2: { token, state: "unreachable" } }, ms);
+  assert.match(afterRecovery(3_600_000, heardAgo(10_000)), /need 1 more of a \(it was restarted/);
+  assert.equal(afterRecovery(3_600_000, heardAgo(10_001)), "promote 1");
+});
+
+test("a member that is heard is not awaited if it has no WAL to report", () => {
+  const cluster = quorumCluster();
+  cluster.begin();
+  const { first: token } = cluster;
+  const beside = (report: Report) =>
+    elect(cluster, { 1: at(token, "0/200"), 2: report, 3: at(token, "0/200") }, { gossip: heard({ 2: { token } }) });
+  assert.match(beside({ kind: "unable", why: "the server is down" }), /need 1 more of a/);
+  assert.equal(beside({ kind: "unable", why: "it has no checkpoint", isFinal: true }), "promote 1");
+  assert.equal(beside({ kind: "rejoining" }), "promote 1");
+});
+
+// Checks invariant data-follows-wal.
+test("a node whose data files may be ahead of its WAL is promoted only if an operator accepts that", () => {
+  const electWith = (dataCheck: "pending" | "ahead", begin = {}, others = {}) => {
+    const cluster = quorumCluster();
+    cluster.begin(begin);
+    const { first: token } = cluster;
+    const standbys = {
+      2: position({ token, lsn: "0/200", ...others }),
+      3: position({ token, lsn: "0/200", ...others }),
+    };
+    return elect(cluster, { 1: position({ token, lsn: "0/300", dataCheck }), ...standbys }, { phaseSinceMs: 0 });
+  };
+  const accepted = { reason: "operator", allowDataLoss: true };
+  assert.equal(electWith("pending"), "promote 2");
+  assert.equal(electWith("ahead"), "promote 2");
+  assert.match(
+    electWith("pending", {}, { isUnverified: true }),
+    /a has the best position but is checking its data files/,
+  );
+  assert.match(electWith("ahead", {}, { isUnverified: true }), /but has data files that are ahead of its WAL/);
+  assert.equal(electWith("pending", accepted), "promote 1");
+  assert.equal(electWith("ahead", accepted), "promote 2");
+  assert.equal(electWith("ahead", { ...accepted, target: 1 }), "promote 1");
+});
+
+test("a restarted primary does not count against a standby's minimum recovery point", () => {
+  const cluster = quorumCluster();
+  cluster.begin();
+  const { first: token } = cluster;
+  const short = position({ token, lsn: "0/200", damagedUpTo: "0/300", dataCheck: "ahead", isUnverified: true });
+  const beside = (lsn: string) => elect(cluster, { 1: at(token, lsn), 2: short, 3: short });
+  assert.match(beside("0/200"), /a \(it was restarted, and another node has WAL up to 0\/300\)/);
+  assert.equal(beside("0/300"), "promote 1");
 });

@@ -36,7 +36,7 @@ test("a primary that comes back without its own marker does not count if a stand
   const second = cluster.failover(2, cluster.first, 3, "0/300");
   cluster.begin();
   const before = at(cluster.first, "0/300");
-  const gossip = heard({ 3: { token: second, timeline: 3, replayLsn: "0/400" } });
+  const gossip = heard({ 3: { token: second, timeline: 3, replayLsn: "0/400" } }, 60_000);
   assert.match(elect(cluster, { 1: before, 2: before }, { ...late, gossip }), /1 more of b \(its disk has lost WAL/);
 });
 
@@ -105,12 +105,17 @@ test("one standby does not suffice because it is past the shutdown checkpoint of
   assert.match(elect(cluster, { 3: at(second, "0/400", { timeline: 3 }) }, late), /would need 1 more/);
 });
 
-test("a restarted standby is not held up by a node outside the set that has more WAL", () => {
+test("a restarted standby counts only when it has the WAL of a node outside the set", () => {
   const cluster = quorumCluster(["a", "b", "c", "d"], 1, [1, 2, 3]);
   cluster.begin();
   const { first } = cluster;
-  const given = { 2: at(first, "0/200", { isUnverified: true }), 3: at(first, "0/200"), 4: at(first, "0/900") };
-  assert.equal(elect(cluster, given, late), "promote 2");
+  const given = (lsn: string) => ({
+    2: at(first, lsn, { isUnverified: true }),
+    3: at(first, lsn),
+    4: at(first, "0/900"),
+  });
+  assert.match(elect(cluster, given("0/200"), late), /b \(it was restarted, and another node has WAL up to 0\/900\)/);
+  assert.equal(elect(cluster, given("0/900"), late), "promote 2");
 });
 
 test("a restarted standby is promoted beside a standby that has never replayed a marker", () => {
@@ -136,8 +141,13 @@ test("a restarted node is not outweighed by the marker of a promotion that no no
   const token = grantTo(cluster, 2, first);
   cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/200" });
   cluster.begin({ reason: "open-timeout" });
-  const given = { 1: at(first, "0/200"), 2: at(token, "0/260", { timeline: 3 }), 3: at(first, "0/200") };
-  assert.equal(elect(cluster, given), "promote 1");
+  const given = (more = {}) => ({
+    1: at(first, "0/200"),
+    2: at(token, "0/260", { timeline: 3, ...more }),
+    3: at(first, "0/200"),
+  });
+  assert.equal(elect(cluster, given({ unopenedFrom: { token: first, lsn: "0/200" } })), "promote 1");
+  assert.equal(elect(cluster, given()), "promote 2", "b has opened, although the log does not say so");
 });
 
 test("a node whose switch point never reached the log is promoted again from its own marker", () => {
@@ -166,7 +176,8 @@ for (const isMarked of [true, false]) {
       const timeline = 2 + round;
       if (isMarked) cluster.apply({ type: "marked", token, timeline, forkLsn: `0/${1 + round}00` });
       cluster.begin({ reason: "open-timeout" });
-      const others = { 2: at(token, `0/${1 + round}60`, { timeline }), 3: at(first, "0/200") };
+      const unopenedFrom = { token: first, lsn: "0/200" };
+      const others = { 2: at(token, `0/${1 + round}60`, { timeline, unopenedFrom }), 3: at(first, "0/200") };
       // a is down during the first election.
       winners.push(elect(cluster, round === 1 ? others : { 1: at(first, "0/200"), ...others }, late));
     }
@@ -181,7 +192,10 @@ test("a restarted node does not outweigh the WAL with which an unopened primary 
   cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/300" });
   cluster.begin({ reason: "operator", target: 3 });
   const restartedAt = (lsn: string) => at(first, lsn, { isUnverified: true });
-  const given = { 2: at(token, "0/360", { timeline: 3 }), 3: restartedAt("0/200") };
+  const given = {
+    2: at(token, "0/360", { timeline: 3, unopenedFrom: { token: first, lsn: "0/300" } }),
+    3: restartedAt("0/200"),
+  };
   const { evidence } = admit(leaderInput(cluster.state, { reports: reports(given), ...late }));
   assert.deepEqual(ceilingOf({ evidence }, 3), { kind: "ceiling", node: 3, token: first, lsn: "0/300" });
 });

@@ -1,0 +1,112 @@
+/**
+ * Finds data pages that are newer than the end of the WAL. PostgreSQL flushes WAL before it writes the page that the WAL
+ * describes, so such a page shows that the disk has lost WAL. A primary records nothing else that would show it.
+ *
+ * For example, a DELETE that never commits changes a page at 0/900, and the page is written. After a crash, the WAL ends at
+ * 0/500. Neither replay nor pg_rewind touches that page, and its rows vanish when another transaction gets the same ID.
+ */
+
+import { open, readdir, stat } from "node:fs/promises";
+import { basename, join, relative } from "node:path";
+import { type Lsn, parseLsn } from "../../control/values/lsn.js";
+import type { ServerAccess } from "../access/types.js";
+import { databaseDirectories, orIfMissing } from "../directory/databases.js";
+import { isLittleEndian, viewOf } from "../formats/bytes.js";
+import type { ControlFileDetails } from "../formats/control-file.js";
+
+const chunkBytes = 1024 * 1024;
+/** How far a file's modification time may lag behind the clock that has dated the checkpoint. */
+const clockSlackMs = 60_000;
+/** A segment of a permanent relation's main fork or visibility map. The free space map is not logged. */
+const relationFile = /^(\d+)(?:_vm)?(?:\.\d+)?$/;
+/** DEFAULTTABLESPACE_OID and GLOBALTABLESPACE_OID. */
+const builtInTablespaces: Readonly<Record<string, string>> = { base: "1663", global: "1664" };
+
+export interface PageSearch {
+  /** Where recovery has ended. */
+  readonly endLsn: Lsn;
+  /**
+   * True to read only the files that have changed since the last checkpoint began. After a power failure, a file can have
+   * a new page and its old modification time.
+   */
+  readonly trustsFileTimes: boolean;
+  readonly signal?: AbortSignal;
+}
+
+export interface RelationFile {
+  /** Relative to the data directory. */
+  readonly path: string;
+  readonly tablespace: string;
+  /** Null for a shared catalog. */
+  readonly database: string | null;
+  readonly number: string;
+}
+
+/** Yields one file of each relation that has a page with an LSN after `endLsn`. */
+export async function* filesAhead(
+  pgdata: string,
+  control: Pick<ControlFileDetails, "checkpointAtMs" | "dataPageBytes">,
+  { endLsn, trustsFileTimes, signal }: PageSearch,
+): AsyncGenerator<RelationFile> {
+  const buffer = Buffer.alloc(chunkBytes);
+  const isUnchanged = async (path: string) =>
+    trustsFileTimes && (await stat(path)).mtimeMs < control.checkpointAtMs - clockSlackMs;
+  const isAhead = async (path: string) =>
+    !(await isUnchanged(path)) && hasPageAfter(path, parseLsn(endLsn), control.dataPageBytes, buffer, signal);
+  for (const directory of [join(pgdata, "global"), ...(await databaseDirectories(pgdata))]) {
+    const names = await readdir(directory).catch(orIfMissing([]));
+    // Unlogged relations, which have an init fork, are emptied anyway, and their indexes can have made-up LSNs.
+    const skipped = new Set(names.filter((name) => name.endsWith("_init")).map((name) => name.replace("_init", "")));
+    for (const name of names) {
+      signal?.throwIfAborted();
+      const number = relationFile.exec(name)?.[1];
+      if (number === undefined || skipped.has(number)) continue;
+      const path = join(directory, name);
+      if (!(await isAhead(path).catch(orIfMissing(false)))) continue;
+      skipped.add(number);
+      const [top = "", tablespace = ""] = relative(pgdata, directory).split("/");
+      const database = top === "global" ? null : basename(directory);
+      yield { path: relative(pgdata, path), tablespace: builtInTablespaces[top] ?? tablespace, database, number };
+    }
+  }
+}
+
+async function hasPageAfter(
+  path: string,
+  lsn: bigint,
+  pageBytes: number,
+  buffer: Buffer,
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  // A page begins with the two halves of its LSN.
+  const [high, low] = [Number(lsn >> 32n), Number(lsn & 0xffffffffn)];
+  const view = viewOf(buffer);
+  await using file = await open(path);
+  for (let position = 0; ; position += buffer.length) {
+    signal?.throwIfAborted();
+    const { bytesRead } = await file.read(buffer, 0, buffer.length, position);
+    for (let page = 0; page + pageBytes <= bytesRead; page += pageBytes) {
+      const pageHigh = view.getUint32(page, isLittleEndian);
+      if (pageHigh > high || (pageHigh === high && view.getUint32(page + 4, isLittleEndian) > low)) return true;
+    }
+    if (bytesRead < buffer.length) return false;
+  }
+}
+
+const inUseSql = `SELECT 1 AS found FROM pg_class c LEFT JOIN pg_index i ON i.indexrelid = c.oid
+  WHERE c.oid = pg_filenode_relation($1::oid, $2::oid) AND i.indisready IS NOT FALSE`;
+
+/**
+ * Whether a file belongs to a table or index of the recovered server. An index build or a rewrite writes its pages without
+ * flushing their WAL, so the files that it leaves at a crash are ahead of a sound disk's WAL too. Nothing reads those.
+ */
+export async function isInUse(
+  { sql, queryIn }: Pick<ServerAccess, "sql" | "queryIn">,
+  { tablespace, database, number }: RelationFile,
+): Promise<boolean> {
+  if (database === null) return (await sql.query(inUseSql, [tablespace, number])).length > 0;
+  const [found] = await sql.query<{ name: string }>("SELECT datname AS name FROM pg_database WHERE oid = $1::oid", [
+    database,
+  ]);
+  return found !== undefined && (await queryIn(found.name, inUseSql, [tablespace, number])).length > 0;
+}
