@@ -5,7 +5,7 @@ import { dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { criticalPage, criticalProblems, parseCriticalFiles } from "./critical-files.mjs";
 import { importCycles, readTree } from "./imports.mjs";
-import { simulationProblems } from "./simulation-layers.mjs";
+import { promiseProblems, simulationProblems } from "./simulation-layers.mjs";
 
 /** folder -> folders of src/ that it may import from, and whether it may import any package or Node's own modules. */
 const rules = {
@@ -134,6 +134,8 @@ problems.push(
   ...criticalProblems(tree, Object.values(critical).flat(), repository),
   ...importCycles("src", tree),
   ...simulationProblems(simulation),
+  ...promiseProblems("simulation", simulation, ["checks/promise/"]),
+  ...promiseProblems("test/chaos", readTree(join(repository, "test/chaos")), ["checks/", "promise.ts"]),
   ...importCycles("simulation", simulation),
 );
 

@@ -41,3 +41,14 @@ export function simulationProblems(tree) {
   }
   return problems;
 }
+
+/** Describes the imports of the product in the checks of the promise. A check that uses a rule passes when that rule is wrong. */
+export function promiseProblems(root, tree, prefixes) {
+  return [...tree]
+    .filter(([file]) => prefixes.some((prefix) => file.startsWith(prefix)))
+    .flatMap(([file, { imports }]) =>
+      imports
+        .filter(({ path }) => path !== null && /^(\.\.\/)+src\//.test(path))
+        .map(({ target }) => `${root}/${file}: a check of the promise may not import from src ("${target}")`),
+    );
+}

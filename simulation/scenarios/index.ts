@@ -74,6 +74,7 @@ import { interruptedReinit, reinitDuringClaim } from "./reinit.js";
 import { novoteTakenBack, removalIsUncommitted, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { repairs } from "./repairs.js";
 import { restarts } from "./restarts.js";
+import { returns } from "./returns.js";
 import { joinDuringRotation, machineLostDuringRotation, passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
 import { sickNodes } from "./sick-nodes.js";
@@ -132,6 +133,7 @@ export const scenarios: readonly Scenario[] = [
   exitBeforePromotion,
   ...walHandovers,
   ...walLosses,
+  ...returns,
   ...sickNodes,
   ...addresses,
   undialedLeader,

@@ -9,7 +9,9 @@ const never = Number.POSITIVE_INFINITY;
 const knobs = { quorum: true };
 
 /** Only `ahead` confirms the last commits. It does not replay them, so its gossip does not show that it has them. */
-async function confirmOnOneStandby(script: Script): Promise<[primary: AgentHost, ahead: AgentHost, behind: AgentHost]> {
+export async function confirmOnOneStandby(
+  script: Script,
+): Promise<[primary: AgentHost, ahead: AgentHost, behind: AgentHost]> {
   await script.settledSet(3);
   const [primary, ahead, behind] = await script.trio();
   ahead.beginStall("pausedReplay");
@@ -19,7 +21,7 @@ async function confirmOnOneStandby(script: Script): Promise<[primary: AgentHost,
 }
 
 /** Leaves the host no more WAL than `behind` has. */
-function loseWal(script: Script, host: AgentHost, behind: AgentHost, how: WalHole["how"] = "removed"): void {
+export function loseWal(script: Script, host: AgentHost, behind: AgentHost, how: WalHole["how"] = "removed"): void {
   script.expect(host.loseWal(how, behind.written), `node ${host.id} to lose WAL`);
 }
 
@@ -30,7 +32,7 @@ function crashUnremembered(script: Script, primary: AgentHost, behind: AgentHost
   script.crashAgent(behind.id);
 }
 
-async function expectCommitsKept(script: Script, old: AgentHost): Promise<void> {
+export async function expectCommitsKept(script: Script, old: AgentHost): Promise<void> {
   const { branch, visible } = old;
   await script.until("the old primary to stop", () => !old.alive);
   script.reconnect();
@@ -39,6 +41,10 @@ async function expectCommitsKept(script: Script, old: AgentHost): Promise<void> 
     return writable?.branch !== branch && writable;
   });
   script.expect(next.branch.forkAt >= visible, "the new primary to have every commit");
+}
+
+function hasExcusedLoss({ world }: Script): boolean {
+  return world.marks.get("excuse:droppedAndUnreachable") === 1;
 }
 
 export const shortOffer: Scenario = {
@@ -123,7 +129,7 @@ const bothCopiesLost: Scenario = {
     script.crashMachine(primary.id, never);
     script.reconnect();
     await script.successorOf(primary);
-    script.expect(script.cluster.marks.lostWithTwoFaults === 1, "the commits to be lost");
+    script.expect(hasExcusedLoss(script), "the commits to be lost");
   },
 };
 
@@ -139,7 +145,7 @@ const primaryAndKeeperLost: Scenario = {
     script.crashMachine(ahead.id, never);
     script.reconnect();
     await script.until("a new primary", () => script.cluster.writable?.branch !== branch && script.cluster.writable);
-    script.expect(script.cluster.marks.lostWithTwoFaults === 1, "the commits to be lost");
+    script.expect(hasExcusedLoss(script), "the commits to be lost");
   },
 };
 

@@ -200,6 +200,7 @@ export class AgentLayer implements Layer, AgentRunner {
   message(node: SimulatedNode, from: NodeId, message: AppMessage): void {
     if (message.kind === "renew") this.#host(from).renewedAtMs = this.#world.nowMs;
     if (message.kind === "gossip") this.checker.crashes.heard(from, node);
+    if (message.kind === "gossip") this.checker.promises.delivered(from, node.id);
     const lacksOffer = this.knobs.withoutHandover.includes(node.id) || this.knobs.withoutHandover.includes(from);
     this.cluster.processes[node.id]?.events?.onApp(from, lacksOffer ? withoutOffer(message) : message);
   }
@@ -265,6 +266,7 @@ export class AgentLayer implements Layer, AgentRunner {
 
   check(): void {
     this.checker.check();
+    this.checker.promises.check();
     this.checker.operations.check();
     this.checker.generations.check();
     this.checker.credentials.check();

@@ -16,6 +16,7 @@ import { persistence } from "./persistence.js";
 import { reads } from "./reads.js";
 import { replication } from "./replication.js";
 import { restarts } from "./restarts.js";
+import { returns } from "./returns.js";
 import { sickNodes } from "./sick-nodes.js";
 import { sites } from "./sites.js";
 import { snapshots } from "./snapshots.js";
@@ -41,6 +42,7 @@ export const mutants: readonly Mutant[] = [
   ...failover,
   ...crashes,
   ...walLoss,
+  ...returns,
   ...liveness,
   ...sickNodes,
   ...exitNotice,

@@ -1,4 +1,4 @@
-/** Bugs that let one bad disk lose acknowledged commits in quorum mode. Release 0.9.0 had all but the last. */
+/** Bugs that let one bad disk lose acknowledged commits in quorum mode. */
 import {
   chosenStandbyForgets,
   shortOffer,
@@ -69,7 +69,7 @@ export const walLoss: readonly Mutant[] = [
       "A standby vouches for its position although it has confirmed WAL that it cannot replay.",
       admit,
       {
-        "report.damagedUpTo === undefined": "true",
+        "report.damagedUpTo === undefined) {": "true) {",
       },
     ),
   ),

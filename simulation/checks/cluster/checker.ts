@@ -18,13 +18,15 @@ import type { Cluster } from "../../world/cluster/cluster.js";
 import type { ClusterObserver } from "../../world/cluster/observer.js";
 import type { Pooler } from "../../world/cluster/pooler.js";
 import type { Server } from "../../world/postgres/server.js";
-import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../../world/postgres/wal.js";
+import { commonEnd, fromLsn, holds, markerAt } from "../../world/postgres/wal.js";
+import type { Observed } from "../promise/commits.js";
 import { BackupChecks } from "./backups.js";
 import { CrashChecks } from "./crashes.js";
 import { CredentialChecks } from "./credentials.js";
 import { GenerationChecks } from "./generations.js";
 import { LagChecks } from "./lag.js";
 import { OperationChecks } from "./operations.js";
+import { Promises } from "./promises.js";
 import { RetentionChecks } from "./retention.js";
 import { checkCopies } from "./sites.js";
 import { StreamChecks } from "./streams.js";
@@ -32,14 +34,6 @@ import { SubscriptionChecks } from "./subscriptions.js";
 import { SwapChecks } from "./swaps.js";
 import { VoteChecks } from "./votes.js";
 import { WaitChecks } from "./waits.js";
-import { WalLossChecks } from "./wal-loss.js";
-
-/** A record that a client has read or had acknowledged. */
-interface Observed {
-  readonly branch: Branch;
-  readonly at: number;
-  readonly what: "write" | "read";
-}
 
 export class Checker implements ClusterObserver {
   readonly crashes: CrashChecks;
@@ -47,13 +41,12 @@ export class Checker implements ClusterObserver {
   readonly operations: OperationChecks;
   readonly backups: BackupChecks;
   readonly credentials: CredentialChecks;
+  readonly promises: Promises;
   readonly retention: RetentionChecks;
   readonly streams: StreamChecks;
   readonly swaps: SwapChecks;
   readonly waits: WaitChecks;
   readonly #cluster: Cluster;
-  /** The newest record that is promised to survive; every earlier one is in its history. */
-  #promised: Observed | null = null;
   /** The newest acknowledged write, promised or not. */
   #acknowledged: Observed | null = null;
   /**
@@ -69,7 +62,6 @@ export class Checker implements ClusterObserver {
   readonly #votes = new VoteChecks();
   readonly #subscriptions = new SubscriptionChecks();
   readonly #lag: LagChecks;
-  readonly #walLoss: WalLossChecks;
   #firstPrimary = 0;
   acknowledgedSinceHeal = 0;
 
@@ -77,7 +69,7 @@ export class Checker implements ClusterObserver {
     this.#cluster = cluster;
     this.crashes = new CrashChecks(cluster);
     this.#lag = new LagChecks(cluster);
-    this.#walLoss = new WalLossChecks(cluster, this.crashes);
+    this.promises = new Promises(cluster);
     this.backups = new BackupChecks(cluster);
     this.generations = new GenerationChecks(cluster);
     this.operations = new OperationChecks(cluster);
@@ -157,24 +149,7 @@ export class Checker implements ClusterObserver {
   }
 
   #promise(told: Observed, server: Server): void {
-    const before = this.#promised;
-    if (before !== null && before.branch !== told.branch) {
-      if (!holds(server.branch, server.written, before.branch, before.at)) this.#lost(server, before);
-    }
-    if (before !== null && before.branch === told.branch && before.at >= told.at) return;
-    this.#cluster.marks.writePromised++;
-    this.#promised = told;
-  }
-
-  #lost(server: Server, told: Observed): never {
-    const loser = this.#walLoss.loserOf(told);
-    throw new Violation(
-      told.what === "write" ? "lost-write" : "lost-read",
-      `a ${told.what === "write" ? "write acknowledged" : "value read"} at ${told.at} of node ${told.branch.writer}'s ` +
-        `timeline ${told.branch.timeline} is not in the WAL of node ${server.id} (timeline ${server.branch.timeline}, ` +
-        `written ${server.written}); they part at ${commonEnd(server.branch, told.branch)}` +
-        (loser === undefined ? "" : `; the disk of node ${loser.id} has lost it`),
-    );
+    if (this.promises.commits.promise(told, server)) this.#cluster.marks.writePromised++;
   }
 
   // ---- primaries
@@ -250,14 +225,8 @@ export class Checker implements ClusterObserver {
     if (needsStandby && !tokensEqual(markerAt(server.branch, server.confirmed), token)) {
       throw new Violation("open-unconfirmed", `node ${server.id} opens before any standby has its marker`);
     }
-    const promised = this.#promised;
-    if (promised !== null && !holds(server.branch, server.written, promised.branch, promised.at)) {
-      if (!this.#walLoss.isExcused(promised)) this.#lost(server, promised);
-      this.#cluster.marks.lostWithTwoFaults++;
-      this.#promised = null;
-    }
-    this.#subscriptions.opening(server, (write) => this.#walLoss.isExcused(write));
-    this.#walLoss.opened();
+    this.promises.opening(server);
+    this.#subscriptions.opening(server);
     const last = this.#acknowledged;
     if (last === null || holds(server.branch, server.written, last.branch, last.at)) {
       if (tokensEqual(token, this.#planned)) this.#cluster.marks.switchoverLostNothing++;
@@ -312,7 +281,6 @@ export class Checker implements ClusterObserver {
   committed(command: Command, before: ControlState, state: ControlState): void {
     checkSets(state);
     this.#votes.committed(state);
-    this.#walLoss.committed(command);
     this.#lag.committed(command, before);
     this.swaps.committed(before, state);
     this.backups.committed(command, before, state);
@@ -320,7 +288,8 @@ export class Checker implements ClusterObserver {
     this.generations.committed(command, before, this.#acknowledged);
     if (command.type === "commitGeneration") {
       this.#checkLeasesEndWithin(0, "early-commit");
-      this.#promised = this.#acknowledged = this.#acknowledgedWhileOpen = null;
+      this.promises.commits.waive("restore");
+      this.#acknowledged = this.#acknowledgedWhileOpen = null;
     }
     this.credentials.committed(command, before);
     if (command.type === "begin" && command.reason === "open-timeout") {
@@ -343,8 +312,9 @@ export class Checker implements ClusterObserver {
       if (command.type === "promote") this.#cluster.marks.acceptedLoss++;
       else this.#cluster.marks.promiseEnded++;
       // A cluster that still has members of 0.9.0 cannot record the acceptance.
-      if (command.type === "promote" && protocolOf(before) >= 6) this.#subscriptions.waived(this.#promised);
-      this.#promised = null;
+      if (command.type === "promote" && protocolOf(before) >= 6)
+        this.#subscriptions.waived(this.promises.commits.newestOwed);
+      this.promises.guaranteeEnded(command, state);
     }
     this.#subscriptions.committed(command, before, state);
     this.streams.committed(command, before);
@@ -374,7 +344,7 @@ export class Checker implements ClusterObserver {
       throw new Violation("two-holders", `token ${key} was given to node ${other} and to node ${node}`);
     }
     this.#holders.set(key, node);
-    const { phase, durability } = before;
+    const { phase } = before;
     if (phase.kind !== "recruit") return;
     const complete = phase.waitLsn !== null && fromLsn(lsn) >= fromLsn(phase.waitLsn);
     if (phase.reason === "switchover" && complete && !phase.allowDataLoss) this.#planned = token;
@@ -386,23 +356,19 @@ export class Checker implements ClusterObserver {
     if (needsPledge && !isAdopted && compareTokens(parseToken(server.nodeState.pledge), token) < 0) {
       throw new Violation("no-pledge", `node ${node} was chosen without a pledge for ${key}`);
     }
-    const promised = this.#promised;
-    if (promised === null || server === undefined || durability.inForce === null) return;
+    if (server === undefined) return;
     // The node may have lost WAL since it reported. It must not open then.
-    const end = this.#walLoss.loserOf(promised) === server ? fromLsn(lsn) : server.flushed;
-    if (holds(server.branch, end, promised.branch, promised.at)) return;
-    const hasReported = (id: NodeId) => tokensEqual(this.#pledged.get(id) ?? null, token);
-    this.#walLoss.chosenWithout(promised, command, before, hasReported);
-    // The check of subscriptions needs that verdict after an accepted loss too.
-    if (phase.allowDataLoss) return;
-    if (hasReported(node) && !this.#walLoss.isExcused(promised)) this.#lost(server, promised);
+    const end = server.lostRecords === null ? server.flushed : Math.max(server.flushed, fromLsn(lsn));
+    this.promises.chosen(server, end, command, before);
+    if (phase.allowDataLoss || !tokensEqual(this.#pledged.get(node) ?? null, token)) return;
+    this.promises.commits.require({ id: node, branch: server.branch, written: end });
   }
 
   /** Since WAL is ordered, the promise covers everything before its first record. */
   #promiseSince(token: Token, at: number): void {
     for (const server of this.#cluster.servers) {
       if (server === undefined || !tokensEqual(server.lease.token, token) || server.branch.end < at) continue;
-      this.#promised = { branch: server.branch, at, what: "write" };
+      this.promises.commits.promise({ branch: server.branch, at, what: "write" }, { ...server, written: at });
     }
   }
 }

@@ -91,21 +91,15 @@ export class CrashChecks {
     if (old.rejoin !== null || old.retired || world.marks.diskRolledBack > 0) return false;
     if (old.stalledUntilMs > this.#outageSinceMs - world.knobs.leaseMs) return false;
     const lastTwo = promotions.slice(-2).filter(({ holder, forkLsn }) => holder === old.id && forkLsn === null);
-    return lastTwo.length < 2 && this.isHeardByProposer(old.id, command, state);
+    return lastTwo.length < 2 && this.#isHeardByProposer(old.id, command, state);
   }
 
   /** Whether the leader that proposed the command was in contact with the node's agent at that time. */
-  isHeardByProposer(id: NodeId, { by, atMs }: Command, { members }: ControlState): boolean {
+  #isHeardByProposer(id: NodeId, { by, atMs }: Command, { members }: ControlState): boolean {
     const leader = members.findLast(({ name }) => name === by)?.id;
     if (leader === id) return true;
     const contact = this.#contacts.get(`${id} ${leader}`);
     return contact !== undefined && contact.sinceMs < atMs && atMs - contact.lastMs <= this.#longestGapMs;
-  }
-
-  /** For how long that leader had not heard from the node's agent. */
-  unheardByProposerMs(id: NodeId, { by, atMs }: Command, { members }: ControlState): number {
-    const leader = members.findLast(({ name }) => name === by)?.id;
-    return leader === id ? 0 : atMs - (this.#contacts.get(`${id} ${leader}`)?.lastMs ?? 0);
   }
 
   get #longestGapMs(): number {

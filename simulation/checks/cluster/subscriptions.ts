@@ -32,11 +32,10 @@ export class SubscriptionChecks {
     throw new Violation("needless-disabling", `node ${id} disables its subscriptions, although no loss was accepted`);
   }
 
-  /** @param isExcused whether more disks have lost the write than quorum mode tolerates */
-  opening(server: Server, isExcused: (write: Place) => boolean): void {
+  opening(server: Server): void {
     const has = ({ branch, at }: Place) => holds(server.branch, server.written, branch, at);
     if (this.#waived === null || this.#disabledAt.some(has)) return;
-    if (!has(this.#waived) && !isExcused(this.#waived)) {
+    if (!has(this.#waived)) {
       const text = `node ${server.id} opens with its subscriptions enabled, but lacks the write at ${this.#waived.at}`;
       throw new Violation("subscription-skips", text);
     }

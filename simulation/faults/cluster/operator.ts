@@ -2,6 +2,7 @@
 
 import { currentHolder, effectiveTags, memberById } from "../../../src/control/state/queries.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
+import type { AgentHost } from "../../world/agent/host.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import { clearedTags, newMember } from "../../world/conditions/initial-state.js";
 import type { Disks } from "./disks.js";
@@ -77,7 +78,7 @@ function toggleTag({ random, knobs, servers, world }: Cluster, agent: AgentProce
  * After the faults, clears the tags, removes members that have no machine, and accepts data loss if an election needs a
  * node that will never return.
  */
-export function repair({ world, servers, processes }: Cluster, disks: Disks, agent: AgentProcess): void {
+export function repair({ world, servers, processes, voters }: Cluster, disks: Disks, agent: AgentProcess): void {
   const { state } = agent;
   for (const member of state.members) {
     if (member.id > world.maxNodes) agent.command("remove", { node: member.name });
@@ -91,9 +92,15 @@ export function repair({ world, servers, processes }: Cluster, disks: Disks, age
   const mayHaveLostOnlyCopy = (id: number) =>
     Boolean(servers[id]?.lostRecords) && (acks === 0 || members.some((other) => other !== id && isRejoining(other)));
   const isLost = (id: number) => memberById(state, id) === undefined || disks.isMissed(id) || mayHaveLostOnlyCopy(id);
+  // Any other data node is still being cloned.
+  const sound = voters.filter((id) => servers[id]?.absent === false && !isRejoining(id) && !isDamaged(servers[id]));
   const isBlocked =
     state.phase.kind === "recruit"
-      ? !state.phase.allowDataLoss && members.some(isLost)
+      ? !state.phase.allowDataLoss && (members.some(isLost) || sound.length === 0)
       : disks.isMissed(currentHolder(state) ?? 0);
   if (isBlocked) agent.command("failover", { allow_data_loss: true });
+}
+
+function isDamaged({ pages, recoverableEnd, hasLostCheckpoint }: AgentHost): boolean {
+  return hasLostCheckpoint || pages.hasPageAfter(recoverableEnd);
 }

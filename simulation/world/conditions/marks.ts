@@ -53,7 +53,6 @@ export function clusterMarks() {
     walLost: 0,
     replayMetHole: 0,
     recoveredShort: 0,
-    lostWithTwoFaults: 0,
     startedShort: 0,
     startedWithoutCheckpoint: 0,
     foundPageAhead: 0,

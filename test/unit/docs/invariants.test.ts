@@ -4,6 +4,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { excuses } from "../../../simulation/checks/promise/excuses.js";
 
 const root = fileURLToPath(new URL("../../../..", import.meta.url));
 const page = readFileSync(join(root, "docs/internals/invariants.md"), "utf8");
@@ -42,4 +43,10 @@ test("every invariant is cited in a test or in the simulator", () => {
 test("every citation names an invariant of the page", () => {
   const unknown = [...enforcing, ...testing, ...citationsIn("docs")].filter(({ name }) => !names.includes(name));
   assert.deepEqual(unknown, []);
+});
+
+test("every excuse of the simulator and the chaos test quotes the guarantees", () => {
+  const text = readFileSync(join(root, "docs/concepts/guarantees.md"), "utf8").replace(/\s+/g, " ");
+  const unquoted = Object.entries(excuses).filter(([, { guarantee }]) => !text.includes(guarantee));
+  assert.deepEqual(unquoted, []);
 });
