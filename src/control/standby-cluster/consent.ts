@@ -86,9 +86,9 @@ export function mayDiscard(
   // A standby leader has used the consent, which still covers older WAL on the other nodes. An older state may have no
   // record of that.
   const consent = standby.consent ?? (isAccepted(standby, source) ? { token: since, timeline } : undefined);
-  return (
-    consent !== undefined && isFollowed && isOlderThan(consent.token) && (shared?.timeline ?? 0) < consent.timeline
-  );
+  if (consent === undefined || !isFollowed || !isOlderThan(consent.token)) return false;
+  // The source may have been rolled back on its timeline since, so keep WAL that ends on that timeline.
+  return (shared?.timeline ?? 0) < consent.timeline || own.timeline > consent.timeline;
 }
 
 /**
