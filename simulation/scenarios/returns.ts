@@ -45,19 +45,40 @@ export const pagesOutliveWal: Scenario = {
   },
 };
 
-export const pagesOutliveWalOfPreferred: Scenario = {
+/** After a power failure, the primary has the most WAL, and pages that are newer still. */
+async function damageBestNode(script: Script): Promise<[primary: AgentHost, standby: AgentHost]> {
+  await script.settledSet(3);
+  const [primary, standby] = await script.trio();
+  script.cutReplication(primary.id);
+  await script.until("WAL that no standby has", () => primary.flushed > standby.written + 8);
+  primary.writePages();
+  script.expect(primary.loseWal("cut", primary.flushed - 1), "the primary to lose WAL");
+  cutPower(script);
+  await script.until("an election", () => script.state.phase.kind === "recruit");
+  script.reconnect();
+  return [primary, standby];
+}
+
+const bestNodeHandsOver: Scenario = {
   name: "pages-outlive-wal-of-best-node",
-  text: "A primary whose pages are newer than its WAL is not promoted again, although it has the most WAL.",
+  text: "A primary whose pages are newer than its WAL hands that WAL over, and is not promoted again.",
   knobs,
   async run(script) {
-    await script.settledSet(3);
-    const [primary, standby] = await script.trio();
-    script.cutReplication(primary.id);
-    await script.until("WAL that no standby has", () => primary.flushed > standby.written + 8);
-    primary.writePages();
-    script.expect(primary.loseWal("cut", primary.flushed - 1), "the primary to lose WAL");
-    cutPower(script);
-    script.reconnect();
+    const [primary] = await damageBestNode(script);
+    await script.successorOf(primary);
+    await expectReclone(script, primary);
+  },
+};
+
+export const bestNodeCannotHandOver: Scenario = {
+  name: "pages-outlive-wal-without-handover",
+  text: "If no standby can fetch the WAL of a primary whose pages are newer, the election waits for an operator.",
+  knobs: { ...knobs, withoutHandover: [1, 2, 3] },
+  async run(script) {
+    const [primary, standby] = await damageBestNode(script);
+    await script.sleep(5 * script.leaseMs);
+    script.expect(script.cluster.writable === undefined, "the election to wait");
+    script.agent(standby.id).command("failover", { allow_data_loss: true });
     await script.successorOf(primary);
     await expectReclone(script, primary);
   },
@@ -88,6 +109,20 @@ export const slowRecoveryAfterPowerFailure: Scenario = {
     loseWal(script, ahead, behind, "zeroed");
     primary.recoveryDelayMs = longRecoveryMs;
     cutPower(script);
+    await expectCommitsKept(script, primary);
+  },
+};
+
+const stoppedKeeper: Scenario = {
+  name: "stopped-standby-has-the-commits",
+  text: "A primary that has lost WAL is not chosen again while the agent of a stopped standby finds more in its files.",
+  knobs,
+  async run(script) {
+    const [primary, ahead, behind] = await confirmOnOneStandby(script);
+    loseWal(script, primary, behind, "zeroed");
+    ahead.offUntilMs = script.world.nowMs + longRecoveryMs;
+    ahead.killPostmaster();
+    for (const { id } of [primary, behind]) script.crashMachine(id);
     await expectCommitsKept(script, primary);
   },
 };
@@ -155,14 +190,14 @@ const fetchFromOutsideSet: Scenario = {
 export const unrecordedOpening: Scenario = {
   name: "commits-before-opening-is-recorded",
   text: "A new primary's first commits survive if it crashes before the log has its opening, and its standby's disk drops them.",
-  knobs,
+  knobs: { ...knobs, withoutHandover: [1, 2, 3] },
   async run(script) {
     await script.settledSet(3);
     const old = await script.steady();
     script.crashMachine(old.id, never);
     const next = await script.until("a promotion", () => script.hosts.find(({ phase }) => phase === "primary"));
     const standby = script.hosts.find((host) => host !== old && host !== next) as AgentHost;
-    await script.until("it to open", () => next.mayWrite());
+    await script.beforeStep(next.id, "open");
     script.freezeAgent(next.id, script.leaseMs);
     await script.acknowledged();
     script.expect(
@@ -170,9 +205,15 @@ export const unrecordedOpening: Scenario = {
       "the opening not to be recorded",
     );
     script.expect(standby.loseWal("removed", 0), "the standby to lose the marker");
-    next.recoveryDelayMs = script.leaseMs;
+    const { current } = script.state;
     cutPower(script);
-    await expectCommitsKept(script, next);
+    script.cutReplication(next.id);
+    await script.until(
+      "the next choice",
+      () => script.state.current !== current && script.state.phase.kind === "granted",
+    );
+    script.reconnect();
+    await script.acknowledged();
   },
 };
 
@@ -199,8 +240,10 @@ export const rewindAfterCrashRecovery: Scenario = {
   knobs: { quorum: false, maximumLag: -1, maximumLagTimeMs: -1 },
   async run(script) {
     const first = await script.steady();
+    first.offUntilMs = never;
     first.killPostmaster();
     const second = await script.successorOf(first);
+    script.switchOn(first.id);
     const third = script.hosts.find((host) => host !== first && host !== second) as AgentHost;
     await script.until("both standbys to stream", () => first.upstream !== null && third.upstream !== null);
     await script.tag(first.id, { nofailover: true });
@@ -230,9 +273,11 @@ const refetchFromBadDisk: Scenario = {
 
 export const returns: readonly Scenario[] = [
   pagesOutliveWal,
-  pagesOutliveWalOfPreferred,
+  bestNodeHandsOver,
+  bestNodeCannotHandOver,
   ...lostCheckpoints,
   slowRecoveryAfterPowerFailure,
+  stoppedKeeper,
   operatorEndsWait,
   copyOutsideSet,
   fetchFromOutsideSet,

@@ -1,8 +1,8 @@
 /** Bugs that let a returning node lose commits or serve wrong rows. */
 import {
+  bestNodeCannotHandOver,
   copyOutsideSet,
   pagesOutliveWal,
-  pagesOutliveWalOfPreferred,
   rewindAfterCrashRecovery,
   shortStandby,
   slowRecoveryAfterPowerFailure,
@@ -37,7 +37,7 @@ export const returns: readonly Mutant[] = [
     ),
   ),
   exposedBy(
-    pagesOutliveWalOfPreferred,
+    bestNodeCannotHandOver,
     bug(
       "promotes-pages-ahead",
       rows,

@@ -33,7 +33,7 @@ export const walLoss: readonly Mutant[] = [
       "A primary's position after recovery suffices before the standbys have answered.",
       admit,
       {
-        "if (mayBeContradicted(input, claims))": "if (false)",
+        "if (mayBeContradicted(input, answers))": "if (false)",
       },
     ),
   ),

@@ -154,8 +154,9 @@ export function createReconciler(
       postponePoll: (ms: number) => reconciler.postponePoll(ms),
     }),
   );
+  const restartServer = () => reconciler.restartServer();
   const tracker = new Tracker(
-    withServer(env, { ...context, network, record, serverMonitor, upstream, rejoiner, onPassDue }),
+    withServer(env, { ...context, network, record, serverMonitor, upstream, rejoiner, onPassDue, restartServer }),
   );
   // No repair, and so no re-clone, rests on the observations of a monitor that is failing.
   const repairs = () => ({

@@ -175,7 +175,7 @@ export function hasHandedWal({ handed, timeline, replayed }: AgentHost): boolean
 
 /** What a node sends if it makes no offer, as when the peers are not authenticated. */
 export function withoutOffer(message: AppMessage): AppMessage {
-  if (message.kind !== "gossip" || message.gossip.walOffer === undefined) return message;
-  const { walOffer: _offer, ...gossip } = message.gossip;
+  if (message.kind !== "gossip") return message;
+  const { walOffer: _offer, standbyOffer: _standbyOffer, ...gossip } = message.gossip;
   return { ...message, gossip };
 }

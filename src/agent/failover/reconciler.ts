@@ -258,7 +258,7 @@ export class Reconciler {
         return this.#upstream.follow(action.token, action.primary.dsn);
       case "restart":
         await this.#reportLoss(action);
-        if (action.token !== null) await this.#options.record.savePointedAt(action.token);
+        await this.#options.record.savePointedAt(action.token);
         return this.restartServer();
       case "rejoin":
         return this.#rejoiner.rejoin(action);

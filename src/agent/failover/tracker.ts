@@ -6,6 +6,7 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
+import { restartAfterCrash } from "../../control/failover/node.js";
 import { judgeTracked, stuckMs, trackedIdleMs } from "../../control/failover/repair.js";
 import { addsIdentity, isAccepted, isNewFailover, whyReplaced } from "../../control/standby-cluster/consent.js";
 import type { WalPoint } from "../../control/standby-cluster/history.js";
@@ -47,6 +48,7 @@ import type { Upstream } from "./follow.js";
 import type { Rejoiner } from "./rejoin.js";
 
 export interface TrackerOptions extends NodeContext {
+  readonly restartServer: () => void;
   readonly server: Pick<LocalServer, "pledge" | "followViaConfigFile" | "upstreamAccess">;
   readonly network: Pick<Network, "isAuthenticated">;
   readonly record: NodeRecord;
@@ -238,6 +240,10 @@ export class Tracker {
         if (isRecloneAsked && stage.plan.kind === "wait") rejoiner.cancelReclone(stage.plan.why);
         stage.askAtMs = this.#options.clock.now() + retryMs;
       });
+    }
+    if (plan.kind === "follow" && action.restartsFirst) {
+      this.#logOnce(restartAfterCrash);
+      return this.#options.restartServer();
     }
     if (plan.kind === "follow") return this.#attach(access, action, plan.source, stage.end);
     if (plan.kind === "lead") return this.#takeOver(action, plan.why);

@@ -7,7 +7,6 @@
 import { describeError } from "../../control/errors.js";
 import { leaseTimings, longestLeaseMs } from "../../control/failover/lease.js";
 import { chainOf } from "../../control/failover/lineage/lineage.js";
-import { isOutsideSet } from "../../control/failover/wal-handover.js";
 import type { Gossip, WalBound, WalOffer } from "../../control/peers/gossip.js";
 import type { Position, Recruit } from "../../control/state/promotion.js";
 import { isReleased, promotionOf } from "../../control/state/queries.js";
@@ -55,6 +54,8 @@ export class WalBoundReporter {
   #election: { readonly token: Token; readonly sinceMs: number } | null = null;
   /** The result of reading the WAL files. */
   #read: Found | null = null;
+  /** The same, after the server has exited. */
+  #stoppedAt: WalBound | null = null;
 
   constructor(options: WalBoundReporterOptions) {
     this.#options = options;
@@ -62,7 +63,7 @@ export class WalBoundReporter {
 
   /** Call several times per lease. */
   poll(): void {
-    const { state, clock, pledger } = this.#options;
+    const { state, clock, pledger, serverStatus } = this.#options;
     const { phase, current } = state();
     if (phase.kind !== "recruit" || current === null) {
       this.#election = null;
@@ -72,15 +73,21 @@ export class WalBoundReporter {
       this.#election = { token: current, sinceMs: clock.now() };
     }
     const elapsedMs = clock.now() - this.#election.sinceMs;
-    const isLate = elapsedMs >= usualReportMs && pledger.positionFor(current) === null;
+    const isLate = elapsedMs >= usualReportMs && (serverStatus.serverGone || pledger.positionFor(current) === null);
     if (isLate && this.#hasLeaseEnded(phase, elapsedMs)) this.#readBound();
   }
 
-  gossip(): Pick<Gossip, "walBound" | "standbyOffer"> {
+  gossip(): Pick<Gossip, "walBound" | "stoppedAt" | "standbyOffer"> {
     const walBound = this.#current()?.bound;
     const offer = this.offer();
     const election = this.#options.state().current;
-    return { ...(walBound && { walBound }), ...(offer && election && { standbyOffer: { election, offer } }) };
+    const stoppedAt = this.#election !== null && !this.#mayWalChange && this.#stoppedAt;
+    return {
+      ...(walBound && { walBound }),
+      ...(stoppedAt && { stoppedAt }),
+      ...(offer &&
+        election && { standbyOffer: { election, offer, ...(this.#mayHoldUp(election) && { isForAll: true }) } }),
+    };
   }
 
   /** The WAL that other standbys may fetch from this node now, or null. */
@@ -89,15 +96,13 @@ export class WalBoundReporter {
   }
 
   #current(): Found | null {
-    const { state, selfId, lease, pledger, clock } = this.#options;
+    const { state, selfId, lease, pledger } = this.#options;
     const { phase, current: election, lastGranted } = state();
     if (phase.kind !== "recruit" || election === null || this.#mayWalChange) return null;
     const reported = pledger.positionFor(election);
     if (reported !== null) {
-      // The election has this node's position, and needs no bound. Offer the WAL only if another node may have to catch
-      // up: the election's target, or a restarted member that cannot be chosen while this node has more.
-      const isStuck = clock.now() - (this.#election?.sinceMs ?? clock.now()) >= stuckElectionMs;
-      const isWanted = (phase.target !== null && phase.target !== selfId) || (isStuck && isOutsideSet(state(), selfId));
+      // The election has this node's position, and needs no bound. Offer the WAL only if another node may have to catch up.
+      const isWanted = (phase.target !== null && phase.target !== selfId) || this.#mayHoldUp(election);
       return isWanted ? { bound: null, offer: this.#offerUpTo(reported) } : null;
     }
     if (lastGranted?.holder !== selfId)
@@ -107,6 +112,16 @@ export class WalBoundReporter {
     const chosenAt = pledger.positionFor(lastGranted.token);
     const offer = chosenAt === null || lease.mayHaveOpened(lastGranted.token) ? null : this.#offerUpTo(chosenAt);
     return offer && { bound: { election, token: offer.token, timeline: offer.timeline, lsn: offer.endLsn }, offer };
+  }
+
+  /** True if this node cannot be chosen, and the election may be waiting because no restarted node has as much WAL. */
+  #mayHoldUp(election: Token): boolean {
+    const { state, selfId, pledger, clock } = this.#options;
+    const { inForce, members } = state().durability;
+    const reported = pledger.positionFor(election);
+    const isStuck = clock.now() - (this.#election?.sinceMs ?? clock.now()) >= stuckElectionMs;
+    if (reported === null || !isStuck) return false;
+    return reported.dataCheck !== undefined || (inForce !== null && !members.includes(selfId));
   }
 
   #offerUpTo({ token, timeline, lsn, damagedUpTo }: Position): WalOffer | null {
@@ -140,8 +155,11 @@ export class WalBoundReporter {
     const { serverStatus, serverMonitor, log, sendGossip } = this.#options;
     const election = this.#election?.token;
     try {
-      // Give no bound for a server that is down. Its primary_conninfo is still set, so it would stream again when it starts.
-      if (serverStatus.serverGone) return;
+      if (serverStatus.serverGone) {
+        if (election === undefined || tokensEqual(this.#stoppedAt?.election ?? null, election)) return;
+        this.#stoppedAt = (await this.#findBound(election, null))?.bound ?? null;
+        return;
+      }
       // Poll the server here. The reconciler does not during a pledge, and the leader needs to see that replay
       // advances.
       const seen = await serverMonitor.poll();
@@ -153,22 +171,23 @@ export class WalBoundReporter {
     }
   });
 
-  async #findBound(election: Token, seen: ServerObservation): Promise<Found | null> {
+  /** @param seen null if the server is down */
+  async #findBound(election: Token, seen: ServerObservation | null): Promise<Found | null> {
     const { state, record, volumes, serverStatus, serverMonitor, server, postmaster } = this.#options;
     const { pointedAt, promotedUnder } = record;
-    if (!hasStoppedReceiving(seen) || pointedAt === null) return null;
+    if ((seen !== null && !hasStoppedReceiving(seen)) || pointedAt === null) return null;
     const marker = serverStatus.lastMarker ?? null;
     // The newest WAL must be from the primary which this node has followed last, and none of it may be missing.
     const hasNewer = [promotedUnder, marker].some((other) => compareMarkers(other, pointedAt) > 0);
     if (hasNewer || this.#mayWalChange || record.rejoinUnder(marker) !== null || volumes.whyNotPromotable() !== null)
       return null;
-    const receivedLsn = server.stallProbes?.damage.awaitedLsn(seen) ?? seen.receiveLsn;
+    const receivedLsn = seen && (server.stallProbes?.damage.awaitedLsn(seen) ?? seen.receiveLsn);
     // A standby receives a timeline only when it has replayed the one before, so its WAL can end in any part of that primary's history.
     for (const { token, timeline, forkLsn } of chainOf(state(), pointedAt).promotions) {
       if (timeline === null || forkLsn === null || compareMarkers(marker, token) > 0) return null;
       const found = await postmaster.findReceivedWal(
         timeline,
-        laterLsn(seen.replayLsn ?? forkLsn, forkLsn),
+        laterLsn(seen?.replayLsn ?? forkLsn, forkLsn),
         receivedLsn,
       );
       if (this.#mayWalChange || !tokensEqual(record.pointedAt, pointedAt)) return null;
@@ -178,7 +197,8 @@ export class WalBoundReporter {
       const end = damagedUpTo === null ? { token, lsn: endLsn } : { token: pointedAt, lsn: damagedUpTo };
       // Offer the WAL only if the marker proves whose it is, because two promotions can have the same timeline number.
       const offer = tokensEqual(marker, token) ? ({ token, timeline, endLsn, canStream: true } as const) : null;
-      const doubt = serverMonitor.hasCaughtUp(seen.postmasterStartTime) ? {} : ({ isUnverified: true } as const);
+      const doubt =
+        seen && serverMonitor.hasCaughtUp(seen.postmasterStartTime) ? {} : ({ isUnverified: true } as const);
       return { bound: { election, timeline, ...end, ...doubt }, offer };
     }
     return null;

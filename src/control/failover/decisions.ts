@@ -245,13 +245,8 @@ export type NodeAction =
       readonly loss?: LossClaim | null;
       readonly text: string;
     }
-  /** Restart the server. If `token` is given, first record that the node has been cleared to follow that primary. */
-  | {
-      readonly type: "restart";
-      readonly token: Token | null;
-      readonly loss?: LossClaim | null;
-      readonly text: string;
-    }
+  /** Record that the node has been cleared to follow the primary of `token`, and restart the server. */
+  | { readonly type: "restart"; readonly token: Token; readonly loss: LossClaim | null; readonly text: string }
   | {
       readonly type: "rejoin";
       readonly token: Token;
@@ -287,6 +282,8 @@ export type NodeAction =
       readonly token: Token;
       /** Why this node must be re-cloned, whatever the histories say. */
       readonly whyDamaged?: string;
+      /** The server must restart before it follows. */
+      readonly restartsFirst?: true;
       readonly source: Member | null;
       readonly keepsDelay: boolean;
       readonly text: string;

@@ -367,16 +367,10 @@ function branchOf({ server, pointedAt, promotedUnder }: NodeInput): Branch {
 const checkingData = "waiting until the data files are checked before following the new primary";
 
 /**
- * Restarts a server that has run crash recovery, before it gets more WAL. In PostgreSQL 15 to 19, such a server can stop
+ * A server that has run crash recovery restarts before it gets more WAL. In PostgreSQL 15 to 19, it can otherwise stop
  * advancing its minimum recovery point. pg_rewind would then skip the later changes, and a lost WAL file would go unnoticed.
  */
-function restarting(token: Token | null): Extract<NodeAction, { type: "restart" }> {
-  return {
-    type: "restart",
-    token,
-    text: "restarting this server after its crash recovery, before it receives more WAL",
-  };
-}
+export const restartAfterCrash = "restarting this server after its crash recovery, before it receives more WAL";
 
 /**
  * Returns the rejoin that repairs a stuck standby, if its remedy needs `prepare`. The reconciler applies the lighter
@@ -425,7 +419,7 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
     return none("waiting until all local WAL is replayed before following the new primary");
   if (verdict.kind !== "rebuild" && input.data?.kind === "pending") return none(checkingData);
   if (verdict.kind === "follow") {
-    if (server.ranCrashRecovery === true) return { ...restarting(token), loss };
+    if (server.ranCrashRecovery === true) return { type: "restart", token, loss, text: restartAfterCrash };
     const text = `following ${primary.name} under token ${formatToken(token)}`;
     return { type: "follow", token, primary, loss, text };
   }
@@ -560,8 +554,7 @@ function tracking(input: NodeInput, token: Token, source: Member | null): NodeAc
   if (input.isRecloneAsked === true) return track;
   if (data?.kind === "ahead" || data?.kind === "no-checkpoint") return { ...track, whyDamaged: data.why };
   if (data?.kind === "pending") return none(checkingData);
-  if (server.ranCrashRecovery !== true) return track;
-  return server.replayDone ? restarting(null) : none("waiting for the end of crash recovery");
+  return server.ranCrashRecovery === true ? { ...track, restartsFirst: true } : track;
 }
 
 // For the caller of `decideNode`.

@@ -4,7 +4,6 @@
  */
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { WalOffer } from "../peers/gossip.js";
-import type { ControlState } from "../state/control-state.js";
 import type { Position } from "../state/promotion.js";
 import { isElectable, memberById, nodeName, promotionOf } from "../state/queries.js";
 import { compareLsn, type Lsn } from "../values/lsn.js";
@@ -25,7 +24,7 @@ export interface SourcedOffer {
 
 /**
  * The offers that `taker` should consider, beginning with the last primary's. Every candidate takes the WAL of a node that is
- * too slow to be promoted itself, or is outside the set. Only the election's target takes the WAL of a node that could be.
+ * too slow to be promoted itself, or may not be. Only the election's target takes the WAL of a node that could be.
  */
 export function offersTo(input: Pick<LeaderInput, "state" | "gossip" | "now">, taker: NodeId): SourcedOffer[] {
   const { phase, current, lastGranted, members, leaseMs } = input.state;
@@ -35,15 +34,10 @@ export function offersTo(input: Pick<LeaderInput, "state" | "gossip" | "now">, t
     const { walBound, standbyOffer } = input.gossip.get(id)?.gossip ?? {};
     if (standbyOffer === undefined || !tokensEqual(standbyOffer.election, current)) continue;
     const isTarget = phase.kind === "recruit" && phase.target === taker;
-    if (walBound !== undefined || isOutsideSet(input.state, id) || isTarget)
+    if (walBound !== undefined || standbyOffer.isForAll || isTarget)
       offers.push({ source: id, offer: standbyOffer.offer });
   }
   return offers.filter(({ source }) => source !== taker && heardWithin(input, source, leaseMs));
-}
-
-/** True of a node that an election does not choose. It can still have commits that a restarted member has lost. */
-export function isOutsideSet({ durability }: ControlState, id: NodeId): boolean {
-  return durability.inForce !== null && !durability.members.includes(id);
 }
 
 /** Returns the action of a standby that lacks offered WAL and may take it now, or null. */

@@ -216,8 +216,10 @@ export const coreGossipSchema = s.openObject({
   sighting: s.optional(sightingSchema),
   /** From a node that cannot report a position yet. */
   walBound: s.optional(walBoundSchema),
+  /** From a standby whose server is down: where its WAL files end. It is no bound, because the server may stream again. */
+  stoppedAt: s.optional(walBoundSchema),
   /** From a standby: WAL that others may fetch during this election. It proves nothing about any commit. */
-  standbyOffer: s.optional(s.openObject({ election: s.token, offer: walOfferSchema })),
+  standbyOffer: s.optional(s.openObject({ election: s.token, offer: walOfferSchema, isForAll: flag })),
   /** Sent with `lastCommit` if the peers are authenticated. */
   walOffer: s.optional(walOfferSchema),
   /** From a standby: how far it has written the offered WAL. */

@@ -14,7 +14,7 @@ import { continuesOrigin } from "../../standby-cluster/origin.js";
 import type { ControlState } from "../../state/control-state.js";
 import type { Member } from "../../state/member.js";
 import type { Position, Promotion } from "../../state/promotion.js";
-import { lastFollowable, promotionOf } from "../../state/queries.js";
+import { lastFollowable, memberById, promotionOf } from "../../state/queries.js";
 import { compareLsn, type Lsn } from "../../values/lsn.js";
 import { compareMarkers, compareTokens, newerToken, tokensEqual } from "../../values/token.js";
 import type { LeaderInput } from "../decisions.js";
@@ -90,6 +90,19 @@ function claimOf({ state, reports, gossip }: LeaderInput, node: NodeId): Claim |
   return { node, token, timeline, lsn, report, isUnverified: stated.isUnverified === true };
 }
 
+/** What the agents of stopped servers find in their WAL files. That can contradict another node, but is no ceiling. */
+function stoppedClaims(input: LeaderInput, claims: readonly Claim[]): Claim[] {
+  const { state, gossip } = input;
+  return [...gossip].flatMap(([node, { gossip: heard }]) => {
+    if (heard.state !== "stopped" || claims.some((claim) => claim.node === node)) return [];
+    const offer = node === state.lastGranted?.holder ? walOfferOf(input) : null;
+    const read = tokensEqual(heard.stoppedAt?.election ?? null, state.current) ? heard.stoppedAt : undefined;
+    const end = offer?.isFinal === true ? { ...offer, lsn: offer.endLsn } : read;
+    if (end === undefined || memberById(state, node) === undefined || predatesGeneration(state, end.token)) return [];
+    return { node, token: end.token, timeline: end.timeline, lsn: end.lsn, report: null };
+  });
+}
+
 function withoutClaim({ reports }: LeaderInput, node: NodeId): Verdict {
   const report = reports.get(node);
   // A rejoining node has no ceiling, because it may have discarded WAL that it confirmed.
@@ -123,10 +136,11 @@ function judge(input: LeaderInput, claims: readonly Claim[], claim: Claim): Verd
   const verdict = atFaceValue(state, claim);
   if (state.durability.inForce === null || !(isOwnWal || claim.isUnverified)) return verdict;
   // The node's word rests on its disk alone, so it must not outweigh a node that has more, or may yet say so.
-  if (mayBeContradicted(input, claims)) {
+  const answers = [...claims, ...stoppedClaims(input, claims)];
+  if (mayBeContradicted(input, answers)) {
     return { ceiling: null, remark: "it was restarted, and counts once the other nodes have answered or are given up" };
   }
-  const rival = highest(claims.flatMap((other) => asRival(state, other) ?? []));
+  const rival = highest(answers.flatMap((other) => asRival(state, other) ?? []));
   const isOutweighed = rival !== undefined && comparePoints(rival, verdict.ceiling) > 0;
   return isOutweighed
     ? { ceiling: rival, remark: `it was restarted, and another node has WAL up to ${rival.lsn}` }

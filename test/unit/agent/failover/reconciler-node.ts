@@ -1,5 +1,6 @@
 /** A real reconciler and lease keeper, with a fake server, supervisor and disk. */
 
+import assert from "node:assert/strict";
 import { systemClock } from "../../../../src/agent/adapters/system-clock.js";
 import { Upstream } from "../../../../src/agent/failover/follow.js";
 import { Pledger } from "../../../../src/agent/failover/pledge.js";
@@ -318,7 +319,7 @@ export class Node {
       promoter: new Promoter(shared),
       upstream: this.upstream,
       rejoiner,
-      tracker: new Tracker({ ...shared, upstream: this.upstream, rejoiner }),
+      tracker: new Tracker({ ...shared, upstream: this.upstream, rejoiner, restartServer: assert.fail }),
     });
   }
 

@@ -1,4 +1,5 @@
 /** A tracker with a scripted server. Its proposals are applied to the cluster at once. */
+import assert from "node:assert/strict";
 import type { Rejoiner } from "../../../../src/agent/failover/rejoin.js";
 import { Tracker } from "../../../../src/agent/failover/tracker.js";
 import type { NodeAction } from "../../../../src/control/failover/decisions.js";
@@ -71,6 +72,7 @@ export class TrackedNode extends ScriptedNode {
     const gossip = heard(...["0/200", "0/150", "0/190"].map((replayLsn) => ({ timeline: 2, replayLsn })));
     this.tracker = new Tracker({
       ...this.context,
+      restartServer: assert.fail,
       gossip,
       server,
       network: { isAuthenticated: () => this.isAuthenticated },
