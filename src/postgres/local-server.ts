@@ -37,7 +37,7 @@ import { DivergedWal } from "./wal/diverged-wal.js";
 import { HandedWal } from "./wal/handed-wal.js";
 import { LastSegments } from "./wal/last-segment.js";
 import { countCommits, readRelaxedToken, readUnflushedToken } from "./wal/lost-commits.js";
-import { filesAhead, isInUse } from "./wal/pages-ahead.js";
+import { filesAhead, firstInUse } from "./wal/pages-ahead.js";
 import { completeForkSegments } from "./wal/switch-segment.js";
 import {
   forgetBypassedTimelines,
@@ -138,13 +138,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       return fork;
     },
     leftTimelineAt: (timeline, earlier) => leftTimelineAt(pgdata, timeline, earlier),
-    findFileAhead: async (search) => {
-      for await (const file of filesAhead(pgdata, await controlFile(pgdata), search)) {
-        // A server that rejects connections cannot be asked.
-        if (await isInUse(access, file).catch(() => true)) return file.path;
-      }
-      return null;
-    },
+    findFileAhead: async (search) => firstInUse(access, filesAhead(pgdata, await controlFile(pgdata), search), search),
     follow: async (target) => {
       await endAbandonedRecord(pgdata, target.forks ?? []);
       await follow(context, target);

@@ -8,8 +8,11 @@
 
 import { open, readdir, stat } from "node:fs/promises";
 import { basename, join, relative } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { describeError } from "../../control/errors.js";
 import { type Lsn, parseLsn } from "../../control/values/lsn.js";
 import type { ServerAccess } from "../access/types.js";
+import { Deadline } from "../deadline.js";
 import { databaseDirectories, orIfMissing } from "../directory/databases.js";
 import { isLittleEndian, viewOf } from "../formats/bytes.js";
 import type { ControlFileDetails } from "../formats/control-file.js";
@@ -31,6 +34,8 @@ export interface PageSearch {
    */
   readonly trustsFileTimes: boolean;
   readonly signal?: AbortSignal;
+  /** Called when a file cannot be read. Once it resolves, the search continues with that file. Without it, the search fails. */
+  readonly onUnreadable?: (error: Error) => Promise<void>;
 }
 
 export interface RelationFile {
@@ -46,13 +51,25 @@ export interface RelationFile {
 export async function* filesAhead(
   pgdata: string,
   control: Pick<ControlFileDetails, "checkpointAtMs" | "dataPageBytes">,
-  { endLsn, trustsFileTimes, signal }: PageSearch,
+  { endLsn, trustsFileTimes, signal, onUnreadable }: PageSearch,
 ): AsyncGenerator<RelationFile> {
   const buffer = Buffer.alloc(chunkBytes);
   const isUnchanged = async (path: string) =>
     trustsFileTimes && (await stat(path)).mtimeMs < control.checkpointAtMs - clockSlackMs;
   const isAhead = async (path: string) =>
     !(await isUnchanged(path)) && hasPageAfter(path, parseLsn(endLsn), control.dataPageBytes, buffer, signal);
+  const examine = async (path: string): Promise<boolean> => {
+    for (;;) {
+      try {
+        return await isAhead(path).catch(orIfMissing(false));
+      } catch (cause) {
+        signal?.throwIfAborted();
+        const error = new Error(`could not read file "${relative(pgdata, path)}": ${describeError(cause)}`, { cause });
+        if (onUnreadable === undefined) throw error;
+        await onUnreadable(error);
+      }
+    }
+  };
   for (const directory of [join(pgdata, "global"), ...(await databaseDirectories(pgdata))]) {
     const names = await readdir(directory).catch(orIfMissing([]));
     // Unlogged relations, which have an init fork, are emptied anyway, and their indexes can have made-up LSNs.
@@ -62,7 +79,7 @@ export async function* filesAhead(
       const number = relationFile.exec(name)?.[1];
       if (number === undefined || skipped.has(number)) continue;
       const path = join(directory, name);
-      if (!(await isAhead(path).catch(orIfMissing(false)))) continue;
+      if (!(await examine(path))) continue;
       skipped.add(number);
       const [top = "", tablespace = ""] = relative(pgdata, directory).split("/");
       const database = top === "global" ? null : basename(directory);
@@ -93,6 +110,32 @@ async function hasPageAfter(
   }
 }
 
+type CatalogAccess = Pick<ServerAccess, "queryIn"> & { readonly sql: Pick<ServerAccess["sql"], "query"> };
+
+/**
+ * Returns the path of the first file that the recovered server uses, or null. A server that has just recovered can be slow to
+ * answer. One that rejects connections until it gets more WAL never does, so the file counts as used after `patienceMs`.
+ */
+export async function firstInUse(
+  access: CatalogAccess,
+  files: AsyncIterable<RelationFile> | Iterable<RelationFile>,
+  { signal, patienceMs = 30_000 }: Pick<PageSearch, "signal"> & { readonly patienceMs?: number },
+): Promise<string | null> {
+  const ask = async (file: RelationFile): Promise<boolean> => {
+    const deadline = new Deadline(patienceMs);
+    for (;;) {
+      const answer = await isInUse(access, file).catch(() => null);
+      signal?.throwIfAborted();
+      if (answer !== null || deadline.passed) return answer ?? true;
+      await delay(patienceMs / 30);
+    }
+  };
+  for await (const file of files) if (await ask(file)) return file.path;
+  return null;
+}
+
+/** An interrupted DROP DATABASE leaves a connection limit of -2. */
+const databaseSql = "SELECT datname AS name FROM pg_database WHERE oid = $1::oid AND datconnlimit <> -2";
 const inUseSql = `SELECT 1 AS found FROM pg_class c LEFT JOIN pg_index i ON i.indexrelid = c.oid
   WHERE c.oid = pg_filenode_relation($1::oid, $2::oid) AND i.indisready IS NOT FALSE`;
 
@@ -100,13 +143,11 @@ const inUseSql = `SELECT 1 AS found FROM pg_class c LEFT JOIN pg_index i ON i.in
  * Whether a file belongs to a table or index of the recovered server. An index build or a rewrite writes its pages without
  * flushing their WAL, so the files that it leaves at a crash are ahead of a sound disk's WAL too. Nothing reads those.
  */
-export async function isInUse(
-  { sql, queryIn }: Pick<ServerAccess, "sql" | "queryIn">,
+async function isInUse(
+  { sql, queryIn }: CatalogAccess,
   { tablespace, database, number }: RelationFile,
 ): Promise<boolean> {
   if (database === null) return (await sql.query(inUseSql, [tablespace, number])).length > 0;
-  const [found] = await sql.query<{ name: string }>("SELECT datname AS name FROM pg_database WHERE oid = $1::oid", [
-    database,
-  ]);
+  const [found] = await sql.query<{ name: string }>(databaseSql, [database]);
   return found !== undefined && (await queryIn(found.name, inUseSql, [tablespace, number])).length > 0;
 }
