@@ -67,6 +67,7 @@ import { LoopLag } from "./runtime/loop-lag.js";
 import { modeOf, type VoteOnlyPurpose } from "./runtime/mode.js";
 import { Scheduler } from "./runtime/scheduler.js";
 import { ConnectionHold } from "./server/connection-hold.js";
+import type { DataCheck } from "./server/data-check.js";
 import { HealthMonitor } from "./server/health.js";
 import type { HistoryNotes } from "./server/history-notes.js";
 import { Hooks, serverCondition } from "./server/hooks.js";
@@ -149,6 +150,7 @@ export class Components {
   readonly features: RunningFeatures;
   readonly connectionHold: ConnectionHold;
   readonly reconciler: Reconciler;
+  readonly dataCheck: DataCheck;
   readonly exitNotice: ExitNotice;
   readonly lastCommit: LastCommit;
   readonly walBound: WalBoundReporter;
@@ -357,7 +359,7 @@ export class Components {
       standbyOffer,
     });
     const { connectionHold, features, exitNotice } = this;
-    this.reconciler = createReconciler(env, context, {
+    const steps = createReconciler(env, context, {
       ...cluster,
       ...local,
       outbox,
@@ -379,6 +381,8 @@ export class Components {
         beforeSwitchover: () => optional.retention.part.enter(() => retention.beforeSwitchover()),
       },
     });
+    this.reconciler = steps.reconciler;
+    this.dataCheck = steps.dataCheck;
     const { pledger } = this.reconciler;
     this.walBound = new WalBoundReporter(
       withServer(env, {
@@ -525,9 +529,9 @@ export class Components {
 
   #createReadiness(): ReadinessMonitor {
     const { selfId, log, clock, config, driver, network, transport, gossipTable, serverStatus } = this;
-    const { features, volumes, optional } = this;
+    const { features, volumes, optional, dataCheck } = this;
     const { tracker, recloneGuard } = this.reconciler;
-    const reporters = { tracker, features, volumes, optional, containment: this.#env.containment };
+    const reporters = { tracker, dataCheck, features, volumes, optional, containment: this.#env.containment };
     const sources = { selfId, config, driver, network, gossipTable, serverStatus, recloneGuard, ...reporters };
     const inputs = readinessInputs({ ...sources, loop: this.loop }, (id) => transport.roundTripMs(id));
     return new ReadinessMonitor({ ...inputs, probes: this.#env.probes, now: clock.now, log });

@@ -31,6 +31,7 @@ export function readinessInputs(
     serverStatus,
     tracker,
     recloneGuard,
+    dataCheck,
     features,
     containment,
     optional,
@@ -45,6 +46,7 @@ export function readinessInputs(
     serverStatus: ServerStatus;
     tracker: Reporter;
     recloneGuard: Reporter;
+    dataCheck: Reporter;
     features: Reporter & { readonly areFactsStale: boolean };
     containment: Reporter;
     optional: OptionalComponents;
@@ -72,6 +74,7 @@ export function readinessInputs(
       ...storageWatch.findings,
       ...tracker.findings,
       ...recloneGuard.findings,
+      ...dataCheck.findings,
       ...containment.findings,
       ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs, network.isAuthenticated()).map((shown) =>
         findingOf({ cannotHandOverWal: true }, shown),

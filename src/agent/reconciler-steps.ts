@@ -69,7 +69,7 @@ export function createReconciler(
   env: Pick<Environment, "server" | "link" | "store" | "postmaster" | "dataDirectory">,
   context: NodeContext,
   options: StepsOptions,
-): Reconciler {
+): { readonly reconciler: Reconciler; readonly dataCheck: DataCheck } {
   const { link, store } = env;
   const { network, transport, outbox, driver, readBarrier, gossipTable, quorumStatus, poolers } = options;
   const { serverStatus, record, lease, unfit, hooks, connectionHold, exitNotice } = options;
@@ -180,5 +180,5 @@ export function createReconciler(
   const reconciler: Reconciler = new Reconciler(
     withServer(env, { ...context, ...inputs, ...steps, rejoinGivenUp, link, outbox, cancellation }),
   );
-  return reconciler;
+  return { reconciler, dataCheck };
 }

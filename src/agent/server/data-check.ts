@@ -3,12 +3,13 @@
 import { describeError } from "../../control/errors.js";
 import { type DataVerdict, needsPageSearch } from "../../control/failover/data-check.js";
 import { stuckMs } from "../../control/failover/repair.js";
+import { type Finding, warning } from "../../control/values/findings.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { DataDirectory } from "../environment.js";
-import { withTimeout } from "../runtime/clock.js";
+import { sleep, withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 import { modeOf } from "../runtime/mode.js";
 import type { ServerMonitor } from "./monitor.js";
@@ -26,6 +27,8 @@ export interface DataCheckOptions extends NodeContext {
 
 /** Interval between attempts if the files cannot be read. */
 const retryMs = 5000;
+/** A shorter search is not worth a finding. */
+const longSearchMs = 10_000;
 
 export class DataCheck {
   readonly #options: DataCheckOptions;
@@ -37,6 +40,8 @@ export class DataCheck {
   #checkpoint: DataVerdict | null = null;
   #running: Promise<void> | null = null;
   #retryAtMs = Number.NEGATIVE_INFINITY;
+  #searchSinceMs: number | null = null;
+  #failure: { readonly text: string; readonly atMs: number } | null = null;
 
   constructor(options: DataCheckOptions) {
     this.#options = options;
@@ -52,6 +57,23 @@ export class DataCheck {
     return { kind: "short", why: `this node's disk has lost the WAL from ${endLsn} to ${minRecoveryLsn}` };
   }
 
+  /** Tells why this node stands aside. */
+  get findings(): Finding[] {
+    const { selfName, clock } = this.#options;
+    const { verdict } = this;
+    const found = (problem: string, fix: string) => [warning("recovery", selfName, problem, fix)];
+    if ("why" in verdict)
+      return found(verdict.why, "Check its storage. The node is repaired once another is the primary.");
+    if (verdict.kind === "sound" || this.#searchSinceMs === null || this.#abort.signal.aborted) return [];
+    const waits = "it neither follows a primary nor is promoted until it has checked its data files after a crash";
+    if (this.#failure !== null && clock.now() - this.#failure.atMs <= 2 * retryMs) {
+      const fix = `Make the files readable. If they are damaged and another node is the primary, run "pg_replica reinit ${selfName}".`;
+      return found(`${waits}, and that check fails: ${this.#failure.text}`, fix);
+    }
+    const fix = `Wait. If the cluster has no primary and needs this node at once, run "pg_replica failover --candidate ${selfName} --allow-data-loss".`;
+    return clock.now() - this.#searchSinceMs < longSearchMs ? [] : found(waits, fix);
+  }
+
   get ranCrashRecovery(): boolean {
     return this.#options.config().server.lastStop === "crash";
   }
@@ -61,7 +83,7 @@ export class DataCheck {
     const { serverStatus, serverMonitor, config } = this.#options;
     const { replayDone, replayLsn, rejectingForMs = 0 } = serverMonitor.sample;
     const { isRejoining, isBlocked } = modeOf(config());
-    if (serverStatus.serverGone || serverStatus.leaving) this.#abort.abort();
+    if (serverStatus.serverGone || serverStatus.leaving || this.#isPrimary) this.#abort.abort();
     if (serverStatus.leaving || isRejoining || isBlocked) return;
     if (replayDone && replayLsn !== null) void this.#searchPages(replayLsn);
     // Without its checkpoint, a primary exits at once, and a standby waits for that WAL.
@@ -74,10 +96,15 @@ export class DataCheck {
     if (search !== null) await withTimeout(this.#options.clock, timeoutMs, search);
   }
 
+  /** An operator can have the node promoted during the search. Its new pages are then all past the former end of the WAL. */
+  get #isPrimary(): boolean {
+    return this.#options.serverStatus.observation?.inRecovery === false;
+  }
+
   get #isInDoubt(): boolean {
     const { config, state, record, serverStatus } = this.#options;
     const marker = serverStatus.lastMarker ?? null;
-    if (serverStatus.observation?.inRecovery === false || record.rejoinUnder(marker) !== null) return false;
+    if (this.#isPrimary || record.rejoinUnder(marker) !== null) return false;
     return needsPageSearch({
       lastStop: config().server.lastStop,
       promotedUnder: this.#promotedUnder,
@@ -88,13 +115,19 @@ export class DataCheck {
   }
 
   #searchPages(endLsn: Lsn): Promise<void> | null {
-    const { server, record, log } = this.#options;
+    const { server, record, log, clock } = this.#options;
     if (this.#pages !== null || !this.#isInDoubt) return null;
     return this.#examine(async () => {
       const trustsFileTimes = record.isPromotedInThisBoot;
       const files = trustsFileTimes ? "recently changed data files" : "all data files";
       log.info(`reading ${files}, to check that none is newer than the end of the WAL at ${endLsn}`);
-      const path = await server.findFileAhead({ endLsn, trustsFileTimes, signal: this.#abort.signal });
+      this.#searchSinceMs ??= clock.now();
+      const onUnreadable = (error: Error) => {
+        this.#noteFailure(error);
+        return sleep(clock, retryMs, this.#abort.signal);
+      };
+      const path = await server.findFileAhead({ endLsn, trustsFileTimes, signal: this.#abort.signal, onUnreadable });
+      if (this.#isPrimary) return;
       const why = `this node's disk has lost the WAL after ${endLsn} that it wrote as the primary`;
       this.#pages = path === null ? { kind: "sound" } : { kind: "ahead", why };
       if (path !== null) log.warning(`${why}: file "${path}" has a newer page`);
@@ -112,13 +145,18 @@ export class DataCheck {
     });
   }
 
+  #noteFailure(error: unknown): void {
+    this.#failure = { text: describeError(error), atMs: this.#options.clock.now() };
+    this.#problems.warn(`could not check the data files: ${this.#failure.text}`);
+  }
+
   /** Runs one examination at a time, because each can occupy a thread for as long as a volume hangs. */
   #examine(work: () => Promise<void>): Promise<void> | null {
     const { clock, onVerdict } = this.#options;
     if (this.#running !== null || clock.now() < this.#retryAtMs) return this.#running;
     const failed = (error: unknown) => {
       this.#retryAtMs = clock.now() + retryMs;
-      if (!this.#abort.signal.aborted) this.#problems.warn(`could not check the data files: ${describeError(error)}`);
+      if (!this.#abort.signal.aborted) this.#noteFailure(error);
     };
     this.#running = work()
       .then(onVerdict, failed)

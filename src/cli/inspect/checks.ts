@@ -101,6 +101,10 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "No node outranks another only because it has no `failover_priority` tag, and so gets the default of 100.",
   ],
   reclone: ["operating/rejoin.md#a-node-keeps-its-data", "No automatic rewind or re-clone is being held back."],
+  recovery: [
+    "reference/failure-modes.md#a-disk-that-loses-wal",
+    "The node's disk has lost no WAL, and no check of its data files after a crash is outstanding.",
+  ],
   repair: [
     "reference/server-configuration.md#invalid-configuration",
     "No repair has left an include disabled or a secret in a readable file.",

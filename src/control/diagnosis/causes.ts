@@ -73,7 +73,8 @@ function ofNode(finding: PlacedFinding, scene: Scene): Cause {
   if (member.role !== "stopped") return scene.whyNoWal(node);
   // A primary without a majority is fenced.
   const isStoppedByCluster = view.isStopped || (!view.quorum && member.state === "running");
-  return isStoppedByCluster ? scene.failover() : (scene.fullDisk(node) ?? scene.on(node, "generation"));
+  if (isStoppedByCluster) return scene.failover();
+  return scene.fullDisk(node) ?? scene.on(node, "generation") ?? scene.on(node, "recovery");
 }
 
 /** The subject is the peer. A cut link is reported from both ends, and a closed port by every other node. */
@@ -173,7 +174,7 @@ class Scene {
       ({ node: reporter, check, subject, blocks }) =>
         reporter === node && subject === source && (check === "link" || blocks.includes("replication")),
     );
-    return this.fullDisk(node) ?? this.down(source) ?? path;
+    return this.on(node, "recovery") ?? this.fullDisk(node) ?? this.down(source) ?? path;
   }
 
   /** The first fault that keeps another member from voting, taking over or confirming commits. */

@@ -110,7 +110,9 @@ export function wayOutOfStoppedServer({ name, state, held }: MemberView, view: N
   const log = "See the server log on this node";
   if (held !== undefined) return `${log}.`;
   if (state !== "stopped" && state !== "unreachable") return `${log}.`;
-  const check = `${log}, and run "pg_replica config check" there.`;
+  // A server that replays its WAL after a crash also rejects connections, and an election may be waiting for it.
+  const orWait = state === "unreachable" ? ". If the server is still recovering, wait for it. Otherwise" : ", and";
+  const check = `${log}${orWait} run "pg_replica config check" there.`;
   // Without a node to clone, these files may be the only ones with the last commits.
   return leadingMember(view) === undefined
     ? check

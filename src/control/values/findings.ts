@@ -44,6 +44,7 @@ export type CheckName =
   | "pools"
   | "priority"
   | "reclone"
+  | "recovery"
   | "repair"
   | "replay"
   | "resources"
