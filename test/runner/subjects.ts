@@ -16,6 +16,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
     /\/(durability|quorum)\/|sync[-_](standbys|wait|list)|stranded/,
     "quorum/three-nodes quorum/five-nodes quorum/lost quorum/stranded quorum/applications postgres/sync-list extension/sync-wait sites/tags quorum",
   ],
+  [/data-check|pages-ahead|lost-checkpoint/, "quorum/returning"],
   [/send_guard|wal_check|damaged-wal/, "failover/sent-wal quorum/damaged-wal interfaces/stalls"],
   [/switchover|\/drain/, "switchover/switchover switchover/abort clients/pooler restart/planned switchover"],
   [

@@ -1,5 +1,4 @@
 // The WAL that a rejoin discards is kept.
-// @common
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
