@@ -759,7 +759,7 @@ test("F8: in quorum mode a server opens only when the standbys have a record tha
   node.flushed = true;
   node.reconciler.kick();
   await waitForAgent("the node to open", () => bodyOfType(node.submitted, "opened") !== undefined);
-  assert.deepEqual(node.events, ["record", "opened"], "one record is enough");
+  assert.deepEqual(node.events, ["record", "saved 1.12 0.0 1.12", "opened"], "one record is enough");
   assert.ok(node.supervisor.writable);
   node.apply((cluster) => cluster.opened(3, "0/100"));
   await settle();
