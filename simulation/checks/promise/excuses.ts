@@ -25,7 +25,7 @@ export const excuses = {
       "Such a node is promoted only if it is the only data node or an operator accepts the loss, and it can then have wrong rows.",
   },
   postgresReplaysWrongly: {
-    guarantee: "A standby can differ from the primary, and promoting it makes the difference permanent.",
+    guarantee: "PostgreSQL can replay a database's file copy wrongly in a new clone",
   },
 } as const satisfies Record<string, { readonly guarantee: string }>;
 
