@@ -91,6 +91,7 @@ describe("supervisor: the protocol on fd 3", () => {
       postmasterPid: server.postmasterPid(),
       dataChecksums: false,
       configFile: join(server.pgdata, "postgresql.conf"),
+      lastStop: "shutdown",
     });
   });
 
