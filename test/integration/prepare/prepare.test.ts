@@ -350,7 +350,8 @@ describe("a standby that is behind the switch point", () => {
     const received = readFileSync(wal(primary, segment));
     // After a power failure any of the pages may be missing that were not synced yet.
     const end = Number(`0x${(fork as string).split(/[\t/]/)[2]}`) % received.length;
-    received.fill(0, end - 200_000, end - 100_000);
+    const lastPage = end - (end % 8192);
+    received.fill(0, lastPage - 24 * 8192, lastPage - 12 * 8192);
     writeFileSync(wal(standby, segment), received);
     for (const name of [history, segment]) own(wal(standby, name));
     const result = await standby.prepare();
