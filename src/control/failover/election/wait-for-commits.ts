@@ -16,9 +16,9 @@ import { lsnDifference } from "../../values/lsn.js";
 import { tokensEqual } from "../../values/token.js";
 import type { LeaderInput } from "../decisions.js";
 import { holderWaitMs } from "../lease.js";
-import { dataVoters, isRejoining } from "../presence.js";
+import { dataVoters, heardWithin, isRejoining } from "../presence.js";
 import { lacks, walHandoverTimeoutMs, walOfferOf } from "../wal-handover.js";
-import { type Admitted, type Candidate, candidatesAmong, ceilingOf } from "./evidence.js";
+import { type Admitted, type Candidate, candidatesAmong, ceilingOf, comparePoints } from "./evidence.js";
 import { hasEveryCommit } from "./suffice.js";
 
 export type CrashVerdict =
@@ -41,6 +41,8 @@ const requestedWaitMs: Millis = witnessSettings.crashRecoveryTimeoutMs;
 export function judgeCrash(input: LeaderInput, recruit: Recruit, admitted: Admitted, chosen: Candidate): CrashVerdict {
   const { lastGranted, durability, leaseMs } = input.state;
   if (lastGranted === null || durability.inForce !== null) return nothingAtRisk;
+  const doubted = whyDataCheckIsAwaited(input, recruit, admitted, chosen);
+  if (doubted !== null) return { waits: true, why: doubted };
   const holder = memberById(input.state, lastGranted.holder);
   // If the last primary has recovered and reported, the election has already compared it with the others.
   if (holder === undefined || candidatesAmong(admitted, [holder]).length > 0) return nothingAtRisk;
@@ -86,6 +88,30 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, admitted: Admit
   if (input.now - lastProgressMs > limitMs) return giveUp(`which did not recover within ${limit}`);
   const awaited = `${holder.name} to ${walOfferOf(input) === null ? "" : "hand over its WAL or "}recover`;
   return { waits: true, why: `${chosen.member.name} ${lack}; waiting for ${awaited}, up to ${limit}` };
+}
+
+/**
+ * Says which former primary has more WAL than `chosen`, but was passed over because its data files are in doubt, or returns null.
+ * Like one that still recovers, it gets `pg_replica.crash_recovery_timeout` to finish its check or hand its WAL over.
+ */
+function whyDataCheckIsAwaited(
+  input: LeaderInput,
+  recruit: Recruit,
+  admitted: Admitted,
+  chosen: Candidate,
+): string | null {
+  const { state, gossip, now, outageSinceMs } = input;
+  if (recruit.allowDataLoss || hasEveryCommit(admitted, chosen)) return null;
+  const waitedMs = now - Math.max(outageSinceMs, lastAdvanceMs(state, gossip));
+  const doubted = candidatesAmong(admitted, dataVoters(input)).find((candidate) => {
+    const { node, report } = candidate;
+    const isAhead = report.dataCheck !== undefined && !report.damagedUpTo && comparePoints(candidate, chosen) > 0;
+    const mayWait = waitedMs <= (gossip.get(node)?.gossip.crashWaitMs ?? 0);
+    return isAhead && mayWait && heardWithin(input, node, holderWaitMs(state.leaseMs));
+  });
+  if (doubted === undefined) return null;
+  const awaited = `${doubted.member.name} to check its data files or hand over its WAL`;
+  return `${chosen.member.name} may lack commits; waiting for ${awaited}, up to pg_replica.crash_recovery_timeout`;
 }
 
 /**

@@ -209,3 +209,19 @@ test("a restarted primary does not count against a standby's minimum recovery po
   assert.match(beside("0/200"), /a \(it was restarted, and another node has WAL up to 0\/300\)/);
   assert.equal(beside("0/300"), "promote 1");
 });
+
+// Checks invariant crash-keeps-commits.
+test("in asynchronous mode, a primary that checks its data files gets its recovery timeout before its commits are given up", () => {
+  const cluster = steadyCluster();
+  cluster.begin();
+  const { first: token } = cluster;
+  const given = {
+    1: position({ token, lsn: "0/300", dataCheck: "pending" }),
+    2: at(token, "0/200"),
+    3: at(token, "0/200"),
+  };
+  const after = (ms: number) =>
+    elect(cluster, given, { outageSinceMs: now - ms, gossip: heard({ 1: { token, crashWaitMs: 30_000 } }) });
+  assert.match(after(30_000), /waiting for a to check its data files or hand over its WAL/);
+  assert.doesNotMatch(after(30_001), /waiting for a to check/);
+});
