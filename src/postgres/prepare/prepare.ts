@@ -31,6 +31,7 @@ import { keepsDataUpTo, type RejoinIntent } from "../start-orders.js";
 import { resetBackgroundArchiving } from "../wal/background-transfers.js";
 import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
 import { makeRoomToStart } from "../wal/room-to-start.js";
+import { extendShortSegments } from "../wal/short-segments.js";
 import { completeForkSegments } from "../wal/switch-segment.js";
 import { correctHistory } from "../wal/timeline-history.js";
 import { keepLeftovers } from "./archive.js";
@@ -59,7 +60,7 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
   noteOwnCheckpoint(pgdata, stateDir);
   if (!isRejoinPending(stateDir)) await makeRoomToStart({ pgdata, stateDir, log: options.log });
   await pruneDivergedWal({ pgdata, stateDir, log: options.log });
-  completeForks(pgdata, options.log);
+  await repairWal(pgdata, options.log);
   if (!isRejoinPending(stateDir)) {
     checkDataDirectory(pgdata);
     if (!isServerRunning(pgdata)) await keepLeftovers({ ...options, pgdata });
@@ -86,14 +87,16 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
   }
 }
 
-function completeForks(pgdata: string, log: PrepareOptions["log"]): void {
+async function repairWal(pgdata: string, log: PrepareOptions["log"]): Promise<void> {
   if (!existsSync(join(pgdata, "PG_VERSION"))) return;
   try {
     forgetArchivedTimelines(pgdata);
     correctHistory(pgdata);
     const names = completeForkSegments(pgdata, false);
-    if (names.length === 0) return;
-    log("info", `repaired ${names.join(", ")}: the server stopped while receiving this WAL again on a new timeline`);
+    if (names.length > 0)
+      log("info", `repaired ${names.join(", ")}: the server stopped while receiving this WAL again on a new timeline`);
+    for (const name of await extendShortSegments(pgdata))
+      log("warning", `WAL segment ${name} was cut short, so this node's disk may be faulty; extended it with zeros`);
   } catch (error) {
     // Ignore a damaged control file. PostgreSQL reports it at startup, and a rejoin replaces it.
     if (!(error instanceof ControlFileError)) throw error;

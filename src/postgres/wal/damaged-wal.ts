@@ -11,6 +11,7 @@ import { newestTimeline, segmentName } from "../formats/wal-chain.js";
 import type { WalSizes } from "../formats/wal-page.js";
 import { continuedBytes, longHeaderBytes, recordPieces } from "../formats/wal-page.js";
 import { lengthBytes, recordHeaderBytes, recordLength } from "../formats/wal-record.js";
+import { extendShortSegments } from "./short-segments.js";
 import { leftTimelineAt } from "./timeline-history.js";
 
 type Positions = Pick<ServerStatus, "timeline" | "replayLsn" | "receiveLsn">;
@@ -58,6 +59,7 @@ export class WalDamage {
    */
   async refetch(damagedUpTo: Lsn | null): Promise<void> {
     if (damagedUpTo !== null) this.#forgotten = { timeline: (await this.#access.status()).timeline, lsn: damagedUpTo };
+    await extendShortSegments(this.#pgdata);
     await this.#access.askWorker("refetch-wal");
   }
 }

@@ -2,7 +2,7 @@
 // @postgres 13 18 19
 // @long
 import assert from "node:assert/strict";
-import { existsSync, lstatSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, lstatSync, mkdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
@@ -364,6 +364,25 @@ describe("a standby that is behind the switch point", () => {
     assert.equal(await standby.value("SELECT count(*)::int FROM kept"), 5000);
     await standby.stop();
     await startsAndStreams(standby, primary);
+  });
+
+  it("streams again after its disk has truncated its current WAL segment", async () => {
+    const [primary, standby] = await roles();
+    const [name, offset] = String(
+      await primary.value(
+        "SELECT file_name || ' ' || file_offset FROM pg_walfile_name_offset(pg_current_wal_insert_lsn())",
+      ),
+    ).split(" ") as [string, string];
+    await primary.query("DROP TABLE IF EXISTS cut; CREATE TABLE cut AS SELECT generate_series(1, 100) AS id");
+    await standby.waitForTrue(`pg_last_wal_replay_lsn() >= '${await primary.value("SELECT pg_current_wal_lsn()")}'`);
+    await standby.killPostmaster();
+    const path = join(standby.pgdata, "pg_wal", name);
+    const { size } = statSync(path);
+    truncateSync(path, Number(offset) + 8192 + 100);
+    assert.match((await standby.prepare()).text, new RegExp(`${name} was cut short`));
+    assert.equal(statSync(path).size, size);
+    await startsAndStreams(standby, primary);
+    assert.equal(await standby.value("SELECT count(*)::int FROM cut"), 100);
   });
 
   it("is restarted as a standby after a kill, because pg_rewind would misread WAL from crash recovery", async () => {
