@@ -53,10 +53,16 @@ async function readBytes(
   const parts: Uint8Array[] = [];
   for (const piece of recordPieces(start, bytes, control)) {
     let page: DataView | null = null;
-    for (const source of sources) page ??= await source.read(piece.page);
+    for (const source of sources) page ??= await readPage(source, piece.page);
     if (page === null) return null;
     const offset = page.byteOffset + Number(piece.start - piece.page);
     parts.push(new Uint8Array(page.buffer, offset, Number(piece.end - piece.start)));
   }
   return Buffer.concat(parts);
+}
+
+/** PostgreSQL reads no page of a segment whose first page is invalid. */
+async function readPage(pages: Pages, address: bigint): Promise<DataView | null> {
+  const first = await pages.read(address - (address % pages.segmentBytes));
+  return first && pages.read(address);
 }

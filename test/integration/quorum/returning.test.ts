@@ -222,13 +222,19 @@ scenario("a crashed primary that cannot read a data file waits, and doctor names
   assert.doesNotMatch(await log(), reclone);
 });
 
-for (const role of ["primary", "first"] as const) {
+const zeroFirstPage = (path: string) => writeFileSync(path, Buffer.alloc(8192), { flag: "r+" });
+
+for (const [role, lost, damage] of [
+  ["primary", "the WAL of its checkpoint", (path: string) => rmSync(path)],
+  ["first", "the WAL of its checkpoint", (path: string) => rmSync(path)],
+  ["primary", "the first page of its checkpoint's segment", zeroFirstPage],
+] as const) {
   const who = role === "primary" ? role : "standby";
-  scenario(`a ${who} that has lost the WAL of its checkpoint is re-cloned`, async (cluster) => {
+  scenario(`a ${who} that has lost ${lost} is re-cloned`, async (cluster) => {
     const node = (await scene(cluster))[role];
     await node.killHost();
     const wal = join(node.pgdata, "pg_wal");
-    for (const name of readdirSync(wal).filter(isSegmentName)) rmSync(join(wal, name));
+    for (const name of readdirSync(wal).filter(isSegmentName)) damage(join(wal, name));
     const log = await watchLog(cluster, node.name);
     node.startHost();
     await waitForText(log, /has lost the WAL of its last checkpoint.*^rebuilt from/ms);
