@@ -271,7 +271,9 @@ scenario("an election waits if only such a standby has confirmed a commit", asyn
   await primary.killHost();
   receiver.end();
   first.startHost();
-  await waitForText(textOf(cluster, second.name, "doctor"), /its WAL is damaged from \S+ to \S+/);
+  // The reason depends on whether the other standby has heard the lost position in gossip.
+  const reason = /its WAL is damaged from \S+ to \S+|its disk has lost WAL or was restored/;
+  await waitForText(textOf(cluster, second.name, "doctor"), reason);
   await expectNoPrimary(second);
   await waitForText(textOf(cluster, second.name, "doctor"), /this node's disk has lost the WAL from/);
   primary.startHost();
