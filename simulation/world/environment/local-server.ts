@@ -28,6 +28,8 @@ import { hasHandedWal, modelHandedWal } from "./wal-handover.js";
 
 const writeTimeoutMs = 10_000;
 const lockTimeoutMs = 250;
+/** Well within the time in which a cluster must have recovered after the faults. */
+const longestPageSearchMs = 30_000;
 
 export function modelServer(
   cluster: Cluster,
@@ -167,7 +169,8 @@ export function modelServer(
     leftTimelineAt: (_timeline, earlier) => toLsn(forkFrom(host.branch, earlier)),
     async findFileAhead({ endLsn }) {
       // A large database takes long to read.
-      const takesMs = cluster.delay(cluster.chance(0.1) ? 3 * cluster.world.knobs.leaseMs : cluster.knobs.stepMeanMs);
+      const meanMs = cluster.chance(0.1) ? 3 * cluster.world.knobs.leaseMs : cluster.knobs.stepMeanMs;
+      const takesMs = Math.min(cluster.delay(meanMs), longestPageSearchMs);
       await process.afterWrite(tableVolumes, () => process.call(takesMs, "read the data pages", () => undefined));
       if (!host.pages.hasPageAfter(fromLsn(endLsn))) return null;
       cluster.marks.foundPageAhead++;
