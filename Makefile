@@ -54,7 +54,7 @@ install-extension:
 # Release 0.1.0 installed bitcode, which does not match this library.
 	rm -rf "$(DESTDIR)$(pkglibdir)/bitcode/pg_replica" "$(DESTDIR)$(pkglibdir)/bitcode/pg_replica.index.bc"
 
-install-fault-injection-id:
+install-fault-injection-id: install-extension
 	$(BUILD_ID) > "$(DESTDIR)$(FAULT_INJECTION_DIR)/build-id"
 
 install-agent:
