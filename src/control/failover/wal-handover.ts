@@ -43,7 +43,7 @@ export function offersTo(input: Pick<LeaderInput, "state" | "gossip" | "now">, t
 /** Returns the action of a standby that lacks offered WAL and may take it now, or null. */
 export function takingWal({ state, selfId, server, pointedAt, offered, data }: NodeInput): NodeAction | null {
   const self = memberById(state, selfId);
-  if (!offered || state.lastGranted?.holder === selfId || !isElectable(self)) return null;
+  if (!offered || !isElectable(self)) return null;
   // A former primary takes no WAL before its data files are checked and it has restarted (see `joinPrimary`).
   if (server.ranCrashRecovery === true || (data !== undefined && data.kind !== "sound")) return null;
   const { source, offer, hasExited, receivedLsn } = offered;

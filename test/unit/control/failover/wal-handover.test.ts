@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeInput } from "../../../../src/control/failover/decisions.js";
 import { decideNode } from "../../../../src/control/failover/node.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { nodeInput, position, steadyCluster } from "../fixtures.js";
 import { elect, heard, promotion, retag } from "../leader-fixtures.js";
 
@@ -47,6 +48,15 @@ test("a standby that fetches slowly reports first, and then continues", () => {
 test("before a failover has begun, WAL is fetched only if the primary's server has exited", () => {
   assert.equal(act(steadyCluster()), "none");
   assert.equal(act(steadyCluster(), { offered: { hasExited: true } }), "takeWal from 0/200");
+});
+
+test("a node that was chosen, but not promoted, fetches WAL in the next election like any standby", () => {
+  const cluster = recruiting();
+  cluster.promote(2, cluster.first);
+  cluster.apply({ type: "grant", token: cluster.state.current as Token });
+  cluster.begin();
+  assert.equal(cluster.state.lastGranted?.holder, 2);
+  assert.equal(act(cluster), "takeWal from 0/200");
 });
 
 test("no WAL is fetched once a node has been chosen", () => {
