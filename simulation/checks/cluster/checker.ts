@@ -73,7 +73,7 @@ export class Checker implements ClusterObserver {
     this.backups = new BackupChecks(cluster);
     this.generations = new GenerationChecks(cluster);
     this.operations = new OperationChecks(cluster);
-    this.credentials = new CredentialChecks(cluster);
+    this.credentials = new CredentialChecks(cluster, this.promises.commits);
     this.retention = new RetentionChecks(cluster);
     this.streams = new StreamChecks(cluster);
     this.swaps = new SwapChecks(cluster);

@@ -12,15 +12,20 @@ import { Violation } from "../../engine/violation.js";
 import type { AgentHost } from "../../world/agent/host.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import { type CredentialFiles, secretMark, securedRole, verifierOf } from "../../world/cluster/credentials.js";
+import type { CommitPromise } from "../promise/commits.js";
 
 export class CredentialChecks {
   readonly #cluster: Cluster;
   #checkedVersion = 0;
   /** What each machine had when the newest operation started. */
   #before: readonly CredentialFiles[] = [];
+  readonly #commits: Pick<CommitPromise, "isBeyondRecovery">;
+  /** The replication role is a commit like any other, and goes with its last copy. */
+  #isRoleLost = false;
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: Cluster, commits: Pick<CommitPromise, "isBeyondRecovery">) {
     this.#cluster = cluster;
+    this.#commits = commits;
   }
 
   get #hosts(): AgentHost[] {
@@ -61,7 +66,9 @@ export class CredentialChecks {
       (host) =>
         host.phase === "primary" && hasReached(model.files(host.id), "connect") && !model.hasRole(host, securedRole),
     );
-    if (lacksRole) throw new Violation("cut-off", `primary ${lacksRole.id} advertises a role that it does not have`);
+    this.#isRoleLost ||= model.recordsOf(securedRole).some((record) => this.#commits.isBeyondRecovery(record));
+    if (lacksRole && !this.#isRoleLost)
+      throw new Violation("cut-off", `primary ${lacksRole.id} advertises a role that it does not have`);
     if (step?.action === "secure") return;
     // A cancellation lifts the restriction, but this entry is refused after one.
     for (const host of step === undefined ? [] : this.#hosts) {

@@ -18,6 +18,8 @@ export class Promises {
   readonly #cluster: Cluster;
   /** True if the last choice of a primary was made while the operator accepted a loss. */
   #isLossAccepted = false;
+  /** True from the choice of the only data node until it opens. Empty nodes may join in between. */
+  #wasOnlyChoice = false;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -54,15 +56,16 @@ export class Promises {
   }
 
   opening(server: Server): void {
-    const dataNodes = this.#cluster.truth.members.filter(({ kind }) => kind === "data");
     this.commits.opening(server);
-    this.#rows.opening(server, this.#isLossAccepted || dataNodes.length === 1);
+    this.#rows.opening(server, this.#isLossAccepted || this.#wasOnlyChoice || hasOneDataNode(this.#cluster.truth));
+    this.#wasOnlyChoice = false;
   }
 
   /** The chosen node had its WAL up to `end`. */
   chosen({ id, branch }: Server, end: number, { by, atMs }: Command, { members, phase }: ControlState): void {
     const decider = members.findLast(({ name }) => name === by)?.id ?? 0;
     this.#isLossAccepted = phase.kind === "recruit" && phase.allowDataLoss && this.#cluster.consents.has("data loss");
+    this.#wasOnlyChoice = hasOneDataNode({ members });
     this.commits.decided({ id, branch, written: end }, decider, atMs);
   }
 
@@ -75,4 +78,8 @@ export class Promises {
     else if (command.type !== "promote" && consents.has("asynchronous mode")) this.commits.waive("leftQuorumMode");
     else throw new Violation("guarantee-ended", `a ${command.type} ends quorum mode, although no operator has agreed`);
   }
+}
+
+function hasOneDataNode({ members }: Pick<ControlState, "members">): boolean {
+  return members.filter(({ kind }) => kind === "data").length === 1;
 }

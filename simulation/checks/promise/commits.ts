@@ -83,6 +83,12 @@ export class CommitPromise {
     this.#excused.clear();
   }
 
+  /** Whether a disk has dropped this record, and no node has a good copy. */
+  isBeyondRecovery(record: WalPosition): boolean {
+    const hasCopy = this.#around.machines().some((machine) => hasGoodCopy(machine, record));
+    return !hasCopy && this.#dropperOf(record) !== undefined;
+  }
+
   /** The machine whose disk has dropped this record, if any. */
   #dropperOf({ branch, at }: WalPosition): Machine | undefined {
     return this.#around

@@ -94,10 +94,11 @@ export function repair({ world, servers, processes, voters }: Cluster, disks: Di
   const isLost = (id: number) => memberById(state, id) === undefined || disks.isMissed(id) || mayHaveLostOnlyCopy(id);
   // Any other data node is still being cloned.
   const sound = voters.filter((id) => servers[id]?.absent === false && !isRejoining(id) && !isDamaged(servers[id]));
+  const holder = currentHolder(state) ?? 0;
   const isBlocked =
     state.phase.kind === "recruit"
       ? !state.phase.allowDataLoss && (members.some(isLost) || sound.length === 0)
-      : disks.isMissed(currentHolder(state) ?? 0);
+      : disks.isMissed(holder) || (acks === 0 && servers[holder]?.hasLostCheckpoint === true);
   if (isBlocked) agent.command("failover", { allow_data_loss: true });
 }
 

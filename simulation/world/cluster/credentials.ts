@@ -3,7 +3,7 @@ import type { StagedCredentials } from "../../../src/features/rotation/agent/sto
 import type { RoleLogin } from "../../../src/postgres/access/login-roles.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import type { Server } from "../postgres/server.js";
-import { type Branch, holds } from "../postgres/wal.js";
+import { type Branch, holds, type WalPosition } from "../postgres/wal.js";
 
 export interface CredentialFiles {
   readonly secrets: readonly string[];
@@ -90,6 +90,11 @@ export class CredentialModel {
 
   hasRole(server: Pick<Server, "branch" | "replayed">, role: string): boolean {
     return role !== securedRole || this.loginOn(server, role).verifier !== verifierOf(firstPassword);
+  }
+
+  /** The records that have created or changed the role. */
+  recordsOf(role: string): WalPosition[] {
+    return this.#changes.filter((change) => change.role === role);
   }
 
   /** Returns the position of the record, which is not flushed yet. */
