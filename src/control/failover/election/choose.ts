@@ -7,10 +7,10 @@ import { hasSet } from "../../durability/rules.js";
 import { lastAdvanceMs } from "../../peers/advance.js";
 import type { Member } from "../../state/member.js";
 import type { Recruit } from "../../state/promotion.js";
-import { isElectable, isForHolderOnly } from "../../state/queries.js";
+import { isElectable, isForHolderOnly, unopenedPromotions } from "../../state/queries.js";
 import { tokensEqual } from "../../values/token.js";
 import type { LeaderInput } from "../decisions.js";
-import { compareHandicaps, handicapWorthLossOf } from "../handicap.js";
+import { compareHandicaps, handicapWorthLossOf, ownHandicapOf } from "../handicap.js";
 import { holderWaitMs } from "../lease.js";
 import { type Ballot, whyIneligible } from "./ballot.js";
 import { type Candidate, comparePoints, hasShutdownCheckpoint, highest } from "./evidence.js";
@@ -49,6 +49,11 @@ function chooseInQuorumMode(input: LeaderInput, recruit: Recruit, ballot: Ballot
   });
   if (recruit.allowDataLoss && eligible.length > 0)
     return choiceOf(preferred(input, recruit, eligible), `An operator accepted the loss of commits that ${name} has.`);
+  const keeper = loneKeeper(input, recruit, ballot, first);
+  if (keeper !== undefined) {
+    const why = `waiting for ${keeper.member.name}, the last primary, to check its data files`;
+    return eligible.includes(keeper) ? choiceOf(keeper, "") : { why };
+  }
   const level = eligible.filter((candidate) => comparePoints(candidate, first) === 0);
   const usual = level.length === 0 ? undefined : preferred(input, recruit, level);
   const mayPassOver = input.state.durability.inForce !== null && recruit.waitLsn === null;
@@ -58,6 +63,21 @@ function chooseInQuorumMode(input: LeaderInput, recruit: Recruit, ballot: Ballot
   const chosen = better.find((candidate) => shortfall(admitted, requirement, candidate) === 0) ?? usual;
   if (chosen !== undefined) return choiceOf(chosen, `Node ${name} has more WAL, but no further acknowledged commit.`);
   return { why: `${name} has the best position but ${whyIneligible(first)}; ${remedyFor(first)} or allow data loss` };
+}
+
+/**
+ * Returns the last primary if it has come back intact while the set relies on no standby. It then keeps its role, although a standby
+ * may be level with it. After an adoption, only this node has the inherited list and the standbys that are no members yet, so any
+ * other primary would keep fewer copies of each commit.
+ */
+function loneKeeper(input: LeaderInput, recruit: Recruit, ballot: Ballot, first: Candidate): Candidate | undefined {
+  const { state } = input;
+  if (state.durability.acks > 0 || recruit.target !== null || recruit.reason === "operator") return undefined;
+  const last = ballot.candidates.find(({ node }) => node === ballot.admitted.lastPrimary);
+  if (last === undefined || last.hasLostWal || last.report.damagedUpTo !== undefined) return undefined;
+  const hasFailed = unopenedPromotions(state).some(({ holder }) => holder === last.node);
+  const isFit = isElectable(last.member) && !hasFailed && ownHandicapOf(input, last.member) === "fit";
+  return isFit && comparePoints(last, first) === 0 ? last : undefined;
 }
 
 function remedyFor({ member, report }: Candidate): string {
