@@ -93,7 +93,7 @@ export const returns: readonly Mutant[] = [
       admit,
       {
         "report.damagedUpTo === undefined) {": "true) {",
-        '(report?.dataCheck === "ahead" && report.damagedUpTo) || claim.lsn': "claim.lsn",
+        '(isAgainstWriter && report?.dataCheck === "short" && report.damagedUpTo) || claim.lsn': "claim.lsn",
       },
     ),
   ),

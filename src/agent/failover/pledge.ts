@@ -152,7 +152,7 @@ export class Pledger {
 
   #withDataCheck(report: Report): Report {
     const kind = this.#options.dataCheck?.verdict.kind ?? "sound";
-    if (report.kind !== "position" || kind === "sound") return report;
+    if (report.kind !== "position" || report.dataCheck === "short" || kind === "sound") return report;
     return { ...report, dataCheck: kind === "pending" ? kind : "ahead" };
   }
 
@@ -227,7 +227,7 @@ export class Pledger {
       return inRecovery && lsn !== null ? { lsn, timeline: timeline ?? 0, markerToken } : null;
     const { endLsn, minRecoveryLsn: damagedUpTo } = shortWal;
     const marker = this.#options.serverMonitor.expectedMarker(shortWal.timeline, null, true) ?? null;
-    return { lsn: endLsn, timeline: shortWal.timeline, markerToken: marker, damagedUpTo, dataCheck: "ahead" };
+    return { lsn: endLsn, timeline: shortWal.timeline, markerToken: marker, damagedUpTo, dataCheck: "short" };
   }
 
   /**

@@ -461,8 +461,8 @@ function whileRejectingConnections(input: NodeInput, token: Token, primary: Memb
   }
   if (server.inRecovery === true) return joinPrimary(input, token, primary, timeline);
   if (!server.replayDone) return silent;
-  // An unfinished rejoin can only be completed from the primary that it began with, so re-clone the node. So is one whose
-  // data files cannot be checked, because its position is unknown.
+  // An unfinished rejoin can only be completed from the primary that it began with, so the node is re-cloned. So is a node
+  // whose data files cannot be checked, because its position is unknown.
   const method = server.rejoining === true || input.data?.kind === "pending" ? "rebuild" : "rewind";
   const text = `the local server does not accept connections and has no more WAL: ${method} from ${primary.name}`;
   return { type: "rejoin", token, primary, method, timeline, text };

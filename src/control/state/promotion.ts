@@ -95,8 +95,8 @@ export const reportSchema = s.variant("kind", [
     isUnverified: s.optional(v.literal(true)),
     /** This node may have confirmed WAL up to here, but it is damaged after `lsn`. */
     damagedUpTo: s.optional(s.lsn),
-    /** Present if the data files are ahead of the WAL, or have yet to be checked for that. Absent before 0.11.0. */
-    dataCheck: s.optional(v.picklist(["pending", "ahead"])),
+    /** The `DataVerdict`, unless the data files match the WAL. "short" comes with `damagedUpTo`. Absent before 0.11.0. */
+    dataCheck: s.optional(v.picklist(["pending", "ahead", "short"])),
     /** Where this node's WAL left the history of `token`, if the rest is from promotions of its own that never opened. */
     unopenedFrom: s.optional(s.openObject({ token: s.token, lsn: s.lsn })),
     /** How long the pledge took. It writes to the disks that a promotion needs. */

@@ -45,6 +45,7 @@ export function admit(input: LeaderInput): Admitted {
   const { state } = input;
   const members = state.members.filter(({ kind }) => kind === "data");
   const claims = members.flatMap(({ id }) => claimOf(input, id) ?? []);
+  const answers = [...claims, ...stoppedClaims(input, claims)];
   const ends = endsOfLastPrimary(input, claims);
   const ceilings = [...ends.ceilings];
   const candidates: Candidate[] = [];
@@ -52,7 +53,7 @@ export function admit(input: LeaderInput): Admitted {
   for (const member of members) {
     const node = member.id;
     const claim = claims.find((one) => one.node === node);
-    const verdict = claim === undefined ? withoutClaim(input, node) : judge(input, claims, claim);
+    const verdict = claim === undefined ? withoutClaim(input, node) : judge(input, claim, claims, answers);
     if (verdict.remark !== null) remarks.set(node, verdict.remark);
     if (verdict.ceiling !== null) ceilings.push(ceilingAt(node, verdict.ceiling));
     if (claim?.report) {
@@ -122,25 +123,27 @@ function isExcused(input: LeaderInput, node: NodeId): boolean {
 
 // Lost and damaged WAL
 
-/** Enforces invariant quorum-keeps-commits. */
-function judge(input: LeaderInput, claims: readonly Claim[], claim: Claim): Verdict {
+/**
+ * Enforces invariant quorum-keeps-commits.
+ * @param answers the claims, and those of stopped servers
+ */
+function judge(input: LeaderInput, claim: Claim, claims: readonly Claim[], answers: readonly Claim[]): Verdict {
   const { state } = input;
   const { report } = claim;
   // A bound comes from a standby's files or, from a holder that has not opened, from its agent's memory.
   const isOwnWal = report !== null && hasWritten(state, claim);
   // A standby's minimum recovery point says how much it has lost, but a primary's pages do not.
-  const isBehindPages = report?.dataCheck === "ahead" && report.damagedUpTo === undefined;
+  const isBehindPages = report?.dataCheck === "ahead";
   if (isBehindPages || isBehindItself(input, claim) || (isOwnWal && isBehindReaders(input, claims, claim))) {
     return { ceiling: null, remark: "its disk has lost WAL or was restored to an earlier state", hasLostWal: true };
   }
   const verdict = atFaceValue(state, claim);
   if (state.durability.inForce === null || !(isOwnWal || claim.isUnverified)) return verdict;
   // The node's word rests on its disk alone, so it must not outweigh a node that has more, or may yet say so.
-  const answers = [...claims, ...stoppedClaims(input, claims)];
   if (mayBeContradicted(input, answers)) {
     return { ceiling: null, remark: "it was restarted, and counts once the other nodes have answered or are given up" };
   }
-  const rival = highest(answers.flatMap((other) => asRival(state, other) ?? []));
+  const rival = highest(answers.flatMap((other) => asRival(state, other, isOwnWal) ?? []));
   const isOutweighed = rival !== undefined && comparePoints(rival, verdict.ceiling) > 0;
   return isOutweighed
     ? { ceiling: rival, remark: `it was restarted, and another node has WAL up to ${rival.lsn}` }
@@ -169,14 +172,17 @@ function isForeign(state: ControlState, claim: Claim): boolean {
 
 /**
  * The part of a claim that can outweigh a restarted node's. That excludes what a failed promotion has written, because no other
- * node could fetch it, and its node would be chosen for ever. It includes what a standby has replayed before its disk lost it.
+ * node could fetch it, and its node would be chosen for ever.
+ *
+ * @param isAgainstWriter true if the restarted node was the primary. What a standby has replayed and then lost shows that this
+ * primary has lost WAL too. It shows nothing about another standby, which may just have lagged.
  */
-function asRival(state: ControlState, claim: Claim): Point | null {
+function asRival(state: ControlState, claim: Claim, isAgainstWriter: boolean): Point | null {
   const { report, token } = claim;
   if (isForeign(state, claim)) return null;
   if (report?.unopenedFrom !== undefined) return report.unopenedFrom;
   if ((promotionOf(state, token)?.timeline ?? claim.timeline) !== claim.timeline) return null;
-  return { token, lsn: (report?.dataCheck === "ahead" && report.damagedUpTo) || claim.lsn };
+  return { token, lsn: (isAgainstWriter && report?.dataCheck === "short" && report.damagedUpTo) || claim.lsn };
 }
 
 /** Whether the node was the primary that wrote the end of this WAL. It has then been restarted, and has only its files to go by. */

@@ -63,7 +63,7 @@ function hasUsableData(recruit: Recruit, { node, report }: Candidate, rivals: re
   if (report.dataCheck === undefined) return true;
   if (!recruit.allowDataLoss) return false;
   if (report.dataCheck === "pending") return true;
-  const isOnlyChoice = rivals.every((rival) => rival.report.dataCheck === "ahead");
+  const isOnlyChoice = rivals.every(({ report: { dataCheck } }) => dataCheck === "ahead" || dataCheck === "short");
   return report.damagedUpTo === undefined && (recruit.target === node || isOnlyChoice);
 }
 

@@ -204,10 +204,19 @@ test("a restarted primary does not count against a standby's minimum recovery po
   const cluster = quorumCluster();
   cluster.begin();
   const { first: token } = cluster;
-  const short = position({ token, lsn: "0/200", damagedUpTo: "0/300", dataCheck: "ahead", isUnverified: true });
+  const short = position({ token, lsn: "0/200", damagedUpTo: "0/300", dataCheck: "short", isUnverified: true });
   const beside = (lsn: string) => elect(cluster, { 1: at(token, lsn), 2: short, 3: short });
   assert.match(beside("0/200"), /a \(it was restarted, and another node has WAL up to 0\/300\)/);
   assert.equal(beside("0/300"), "promote 1");
+});
+
+test("WAL that a former primary has replayed and then lost does not hold up the restarted standbys, which never had it", () => {
+  const cluster = quorumCluster();
+  cluster.begin();
+  const { first: token } = cluster;
+  const short = position({ token, lsn: "0/100", damagedUpTo: "0/300", dataCheck: "short", isUnverified: true });
+  const restarted = position({ token, lsn: "0/200", isUnverified: true });
+  assert.equal(elect(cluster, { 1: short, 2: restarted, 3: restarted }), "promote 2");
 });
 
 // Checks invariant crash-keeps-commits.
@@ -224,4 +233,17 @@ test("in asynchronous mode, a primary that checks its data files gets its recove
     elect(cluster, given, { outageSinceMs: now - ms, gossip: heard({ 1: { token, crashWaitMs: 30_000 } }) });
   assert.match(after(30_000), /waiting for a to check its data files or hand over its WAL/);
   assert.doesNotMatch(after(30_001), /waiting for a to check/);
+});
+
+test("a returning primary keeps its role while its set relies on no standby, as during an adoption", () => {
+  const electWith = (own: Partial<Position>, begin = {}) => {
+    const cluster = quorumCluster(["a", "b"], 0, [1]);
+    beginSet(cluster, [1, 2], 1);
+    cluster.begin(begin);
+    const { first: token } = cluster;
+    return elect(cluster, { 1: position({ token, lsn: "0/300", ...own }), 2: at(token, "0/300") }, { phaseSinceMs: 0 });
+  };
+  assert.equal(electWith({ pledgeMs: 900 }), "promote 1");
+  assert.match(electWith({ dataCheck: "pending" }), /waiting for a, the last primary, to check its data files/);
+  assert.equal(electWith({ dataCheck: "pending" }, { reason: "operator", target: 2 }), "promote 2");
 });
