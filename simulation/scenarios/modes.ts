@@ -1,4 +1,5 @@
 /** The default durability mode, and what does not change a chosen one. */
+import { singleCopy } from "../../src/control/view/copies.js";
 import type { Scenario, Script } from "./script.js";
 
 const knobs = { quorum: false };
@@ -8,15 +9,18 @@ const oldDefault = { synchronous: "async", isModeSet: undefined } as const;
 
 const neverChosen: Scenario = {
   name: "mode-never-chosen",
-  text: "A cluster that never chose a mode enters quorum mode when its last server has restarted with the new default.",
+  text: "A cluster that never chose a mode enters quorum mode when no running server has the old default, and alerts until then.",
   knobs,
   async run(script) {
     for (const host of script.hosts) Object.assign(host.config, oldDefault);
     const [primary, standby, last] = await script.trio();
     for (const host of [standby, primary]) await restartWithDefault(script, host.id);
-    script.crashMachine(last.id, Number.POSITIVE_INFINITY);
     await script.sleep(30_000);
-    script.expect(script.state.durability.mode === "async", "no change while a node that may have chosen is down");
+    script.expect(script.state.durability.mode === "async", "no change while a node says async");
+    const view = script.cluster.processes[last.id]?.agent.view();
+    script.expect(view !== undefined && singleCopy(view)?.isChosen === false, "an alert about the single copy");
+    script.crashMachine(last.id, Number.POSITIVE_INFINITY);
+    await script.settledSet(2);
     last.config = { ...last.config, ...byDefault };
     script.switchOn(last.id);
     await script.settledSet(3);
@@ -38,7 +42,7 @@ const chosen: Scenario = {
 
 const modeOfNewCluster: Scenario = {
   name: "mode-of-new-cluster",
-  text: "A new cluster has quorum mode before a node can have cloned its primary, because a silent member would hold up the change.",
+  text: "A new cluster has quorum mode before a node can have cloned its primary.",
   nodes: 1,
   knobs: { quorum: true },
   async run(script) {

@@ -11,6 +11,7 @@ import { operationsView } from "../control/operations/view.js";
 import type { Gossip, PromotionWait, ServerState, SwitchoverProgress } from "../control/peers/gossip.js";
 import { type HeardGossip, hear } from "../control/peers/heard.js";
 import { type WalSpace, walRoomBytes } from "../control/retention/wal-space.js";
+import { canRecordChoice } from "../control/durability/rules.js";
 import type { ControlState } from "../control/state/control-state.js";
 import type { ScheduledRestart } from "../control/state/planned.js";
 import { memberById, nodeName, promotionOf } from "../control/state/queries.js";
@@ -265,11 +266,14 @@ function isDiverged({ state, lineage, tracking }: ViewSources, { token, replayLs
   return mayHaveDiverged(state, { marker: token, pointedAt, promotedUnder, replayLsn, timeline });
 }
 
-function durabilityView({ durability }: ControlState): Pick<NodeView, "synchronous" | "awaitsQuorumMode" | "syncSet"> {
-  const { mode, inForce, members, acks, target } = durability;
+function durabilityView(
+  state: ControlState,
+): Pick<NodeView, "synchronous" | "awaitsQuorumMode" | "lacksChosenMode" | "syncSet"> {
+  const { mode, inForce, members, acks, target } = state.durability;
   const syncSet = { members, acks, ...(target && { isChanging: true }) };
   if (inForce !== null) return { synchronous: "quorum", syncSet };
-  return { synchronous: "async", ...(mode === "quorum" && { awaitsQuorumMode: true }) };
+  if (mode === "quorum") return { synchronous: "async", awaitsQuorumMode: true };
+  return { synchronous: "async", ...(canRecordChoice(state) && { lacksChosenMode: true }) };
 }
 
 function policiesView({ config }: ControlState): Pick<NodeView, "policies"> {

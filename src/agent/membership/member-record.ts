@@ -124,12 +124,12 @@ export class MemberKeeper {
   }
 
   /**
-   * Proposes quorum mode as soon as a new cluster has its primary. If that waited for the periodic round, a node could join first,
-   * and the cluster would stay asynchronous until that node had reported the same setting.
+   * Proposes the mode as soon as a new cluster has its primary. If that waited for the periodic round, a node could join while the
+   * cluster is asynchronous without anyone's choice.
    */
   keepFirstMode(): void {
     const { version, isChosen } = this.#options.driver.state.durability;
-    if (version === 0 && !isChosen && this.#options.config().synchronous === "quorum") this.keepSettings();
+    if (version === 0 && !isChosen) this.keepSettings();
   }
 
   /**

@@ -1,5 +1,6 @@
 /** Combines the nodes' own findings with the problems that are visible only in the cluster's view. */
 
+import { modeParameter } from "../config/parameters.js";
 import { policyProblems } from "../config/policy-problems.js";
 import { featureFindings } from "../features.js";
 import { operationFindings } from "../operations/view.js";
@@ -104,8 +105,9 @@ function clusterFindings(view: NodeView): Finding[] {
 function copyFindings(view: NodeView): Finding[] {
   const single = singleCopy(view);
   if (single === null || single.isChosen) return [];
-  const fix =
-    "Start a standby, or end its maintenance. It confirms commits when it has caught up. Until then, losing the primary's disk loses commits.";
+  const fix = view.lacksChosenMode
+    ? `Run "pg_replica config set ${modeParameter}=quorum". To stay asynchronous, so that a failover can lose commits, set it to async instead.`
+    : "Start a standby, or end its maintenance. It confirms commits when it has caught up. Until then, losing the primary's disk loses commits.";
   return [warning("copies", "cluster", `commits have only one copy: ${single.why}`, fix)];
 }
 

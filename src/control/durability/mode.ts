@@ -38,8 +38,9 @@ export function wantedMode(input: ModeInput): Mode | null {
   }
   if (declared !== undefined) return declared;
   if (wanted === "async") return isChanged && objectorsOf(input).length === 0 ? wanted : null;
-  // A node that is down may be the one that says "async".
-  const isUnanimous = [...otherSettings(input).values()].every((setting) => setting === "quorum");
+  // A node that is down may be the one that says "async". That does not matter if the log shows that the cluster never chose it.
+  const agrees = (setting?: Mode) => (setting === undefined ? canRecordChoice(state) : setting === "quorum");
+  const isUnanimous = [...otherSettings(input).values()].every(agrees);
   return isChanged || (isUnanimous && (isSet || !state.durability.isChosen)) ? wanted : null;
 }
 

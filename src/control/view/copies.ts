@@ -21,7 +21,7 @@ export interface SingleCopy {
 /** Returns null unless commits are being acknowledged while only the primary has them. */
 export function singleCopy(view: NodeView): SingleCopy | null {
   if (commitCopies(view) !== 1 || view.commitsWait) return null;
-  if (view.syncSet === undefined && !view.awaitsQuorumMode)
+  if (view.syncSet === undefined && !view.awaitsQuorumMode && !view.lacksChosenMode)
     return { isChosen: true, why: "the cluster is in asynchronous mode" };
   const standbys = view.members.filter(({ role, name }) => role !== "witness" && name !== view.primary);
   if (standbys.length === 0) return { isChosen: true, why: "the cluster has no standby" };
@@ -31,6 +31,7 @@ export function singleCopy(view: NodeView): SingleCopy | null {
       isChosen: true,
       why: standbys.map((standby) => `${standby.name} ${whyNeverConfirms(standby)}`).join(", "),
     };
+  if (view.lacksChosenMode) return { isChosen: false, why: "the cluster is asynchronous, but nobody has chosen that" };
   const names = [...new Set(meant.map(({ name }) => name))];
   return { isChosen: false, why: `${names.join(" and ")} ${names.length === 1 ? "does" : "do"} not confirm them` };
 }

@@ -109,6 +109,8 @@ export interface NodeView {
   readonly synchronous: "async" | "quorum";
   /** True if quorum mode is requested, but not in force yet. Absent before 0.10.0. */
   readonly awaitsQuorumMode?: true;
+  /** True if the cluster is asynchronous although nobody has chosen that. Absent before 0.11.0. */
+  readonly lacksChosenMode?: true;
   /** The synchronous set that an election would count with; absent in asynchronous mode. */
   readonly syncSet?: SyncSet & { readonly isChanging?: boolean };
   readonly policies?: Pick<ConfigDocument, "sites" | "quorum">;

@@ -62,3 +62,11 @@ test("quorum mode that is not in force yet is not taken for asynchronous mode", 
 test("commits that wait are not said to have one copy", () => {
   assert.equal(singleCopy(primaryView({ ...alone, commitsWait: true })), null);
 });
+
+test("asynchronous mode is a warning while nobody has chosen it, and a standby could confirm commits", () => {
+  const [finding] = findingsOf(primaryView({ lacksChosenMode: true }));
+  assert.equal(finding?.level, "warning");
+  assert.match(finding.problem, /the cluster is asynchronous, but nobody has chosen that/);
+  assert.match(finding.fix ?? "", /"pg_replica config set pg_replica.synchronous=quorum"/);
+  assert.deepEqual(findingsOf(primaryView({ lacksChosenMode: true, members: [primary] })), []);
+});

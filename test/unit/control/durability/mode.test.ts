@@ -36,16 +36,21 @@ function declaring(state: ControlState, mode: Mode): ControlState {
   return { ...state, config: { document } as never };
 }
 
-test("a cluster that never chose takes the default once no data node can still say async", () => {
+test("a cluster that never chose takes the default unless a data node says async", () => {
   const input = { ...unset, state: inAsyncMode(false) };
   assert.equal(wantedMode({ ...input, gossip: heard("quorum", "quorum") }), "quorum");
   assert.equal(wantedMode({ ...input, gossip: heard("quorum", "quorum"), selfId: 2 }), null, "only the primary");
   assert.equal(wantedMode({ ...input, gossip: heard("quorum", "async") }), null);
-  assert.equal(wantedMode({ ...input, gossip: heard("quorum", null) }), null);
-  assert.equal(wantedMode({ ...input, gossip: new Map() }), null);
+  assert.equal(wantedMode({ ...input, gossip: heard("quorum", null) }), "quorum");
   const withoutServer = heard("quorum").set(3, { receivedAtMs: now, gossip: gossip(3) });
   assert.equal(withoutServer.get(3)?.gossip.synchronous, undefined);
-  assert.equal(wantedMode({ ...input, gossip: withoutServer }), null);
+  assert.equal(wantedMode({ ...input, gossip: withoutServer }), "quorum", "as during a re-clone");
+});
+
+test("a silent node holds up quorum mode if asynchronous mode was or may have been chosen", () => {
+  const gossip = heard("quorum", null);
+  assert.equal(wantedMode({ ...unset, state: { ...inAsyncMode(false), protocol: 5 }, gossip }), null);
+  assert.equal(wantedMode({ ...setTo("quorum"), state: inAsyncMode(true), gossip }), null);
 });
 
 test("a choice of asynchronous mode is recorded once, when every member can read the record", () => {
