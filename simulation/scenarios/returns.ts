@@ -127,6 +127,29 @@ const stoppedKeeper: Scenario = {
   },
 };
 
+const vetoBesideStoppedPrimary: Scenario = {
+  name: "veto-while-primary-cannot-start",
+  text: "A vetoed promotion does not make an election wait for a former primary whose agent runs and whose server stays down.",
+  knobs: { ...knobs, vetoChance: 1 },
+  async run(script) {
+    await script.settledSet(3);
+    const primary = await script.steady();
+    const { cluster } = script;
+    // Nothing else is left to chance in a scenario.
+    cluster.chance = (probability) => probability === 1 && cluster.marks.promotionRefusedByHook === 0;
+    primary.offUntilMs = never;
+    primary.killPostmaster();
+    await script.until("a veto", () => cluster.marks.promotionRefusedByHook > 0);
+    await script.until("the next election", () => script.state.phase.kind === "recruit");
+    // The vetoed node reports first, so that the election needs its position.
+    const other = script.hosts.find(
+      ({ id }) => id !== primary.id && id !== script.state.lastGranted?.holder,
+    ) as AgentHost;
+    script.stallStorage(other.id, script.leaseMs / 6);
+    await script.successorOf(primary);
+  },
+};
+
 const operatorEndsWait: Scenario = {
   name: "operator-ends-wait-for-recovery",
   text: "An operator who accepts a loss ends the wait for a recovering primary.",
@@ -278,6 +301,7 @@ export const returns: readonly Scenario[] = [
   ...lostCheckpoints,
   slowRecoveryAfterPowerFailure,
   stoppedKeeper,
+  vetoBesideStoppedPrimary,
   operatorEndsWait,
   copyOutsideSet,
   fetchFromOutsideSet,

@@ -138,7 +138,7 @@ function judge(input: LeaderInput, claim: Claim, claims: readonly Claim[], answe
     return { ceiling: null, remark: "its disk has lost WAL or was restored to an earlier state", hasLostWal: true };
   }
   const verdict = atFaceValue(state, claim);
-  if (state.durability.inForce === null || !(isOwnWal || claim.isUnverified)) return verdict;
+  if (state.durability.inForce === null || !claim.isUnverified) return verdict;
   // The node's word rests on its disk alone, so it must not outweigh a node that has more, or may yet say so.
   if (mayBeContradicted(input, answers)) {
     return { ceiling: null, remark: "it was restarted, and counts once the other nodes have answered or are given up" };
@@ -185,7 +185,7 @@ function asRival(state: ControlState, claim: Claim, isAgainstWriter: boolean): P
   return { token, lsn: (isAgainstWriter && report?.dataCheck === "short" && report.damagedUpTo) || claim.lsn };
 }
 
-/** Whether the node was the primary that wrote the end of this WAL. It has then been restarted, and has only its files to go by. */
+/** Whether the node was the primary that wrote the end of this WAL, or was chosen to be. */
 function hasWritten(state: ControlState, { node, token }: Claim): boolean {
   return node === state.lastGranted?.holder || node === promotionOf(state, token)?.holder;
 }

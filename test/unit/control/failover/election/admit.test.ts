@@ -20,6 +20,7 @@ import {
 import { type Change, elect, grantTo, heard, now, release, reports } from "../../leader-fixtures.js";
 
 const at = (token: Token | null, lsn: string) => position({ token, lsn }) as Position;
+const restartedAt = (token: Token, lsn: string) => position({ token, lsn, isUnverified: true });
 
 function reported({ state }: Cluster, given: Record<number, Report>, change: Change = {}) {
   const input = leaderInput(state, { reports: reports(given), ...change });
@@ -112,7 +113,7 @@ test("F9: a position that an older standby only gossips does not count", () => {
 function afterRecovery(waitedMs: number, gossipOf: (token: Token) => HeardGossip = () => new Map()): string {
   const cluster = quorumCluster();
   cluster.begin();
-  const given = { 1: at(cluster.first, "0/200"), 3: at(cluster.first, "0/200") };
+  const given = { 1: restartedAt(cluster.first, "0/200"), 3: at(cluster.first, "0/200") };
   return elect(cluster, given, { phaseSinceMs: now - waitedMs, gossip: gossipOf(cluster.first) });
 }
 
@@ -169,7 +170,11 @@ test("a member that is heard is not awaited if it has no WAL to report", () => {
   cluster.begin();
   const { first: token } = cluster;
   const beside = (report: Report) =>
-    elect(cluster, { 1: at(token, "0/200"), 2: report, 3: at(token, "0/200") }, { gossip: heard({ 2: { token } }) });
+    elect(
+      cluster,
+      { 1: restartedAt(token, "0/200"), 2: report, 3: at(token, "0/200") },
+      { gossip: heard({ 2: { token } }) },
+    );
   assert.match(beside({ kind: "unable", why: "the server is down" }), /need 1 more of a/);
   assert.equal(beside({ kind: "unable", why: "it has no checkpoint", isFinal: true }), "promote 1");
   assert.equal(beside({ kind: "rejoining" }), "promote 1");
@@ -205,7 +210,7 @@ test("a restarted primary does not count against a standby's minimum recovery po
   cluster.begin();
   const { first: token } = cluster;
   const short = position({ token, lsn: "0/200", damagedUpTo: "0/300", dataCheck: "short", isUnverified: true });
-  const beside = (lsn: string) => elect(cluster, { 1: at(token, lsn), 2: short, 3: short });
+  const beside = (lsn: string) => elect(cluster, { 1: restartedAt(token, lsn), 2: short, 3: short });
   assert.match(beside("0/200"), /a \(it was restarted, and another node has WAL up to 0\/300\)/);
   assert.equal(beside("0/300"), "promote 1");
 });
@@ -246,4 +251,17 @@ test("a returning primary keeps its role while its set relies on no standby, as 
   assert.equal(electWith({ pledgeMs: 900 }), "promote 1");
   assert.match(electWith({ dataCheck: "pending" }), /waiting for a, the last primary, to check its data files/);
   assert.equal(electWith({ dataCheck: "pending" }, { reason: "operator", target: 2 }), "promote 2");
+});
+
+test("a chosen node that has not restarted counts at once, although a stopped member has not answered", () => {
+  const cluster = quorumCluster();
+  const { first: token } = cluster;
+  grantTo(cluster, 3, token);
+  cluster.begin();
+  const electWith = (own: Partial<Position>) => {
+    const given = { 2: at(token, "0/300"), 3: position({ token, lsn: "0/300", ...own }) };
+    return elect(cluster, given, { phaseSinceMs: 0, gossip: heard({ 1: { state: "stopped" } }) });
+  };
+  assert.match(electWith({}), /^promote /);
+  assert.match(electWith({ isUnverified: true }), /c \(it was restarted, and counts once/);
 });

@@ -142,8 +142,8 @@ test("a restarted node is not outweighed by the marker of a promotion that no no
   cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/200" });
   cluster.begin({ reason: "open-timeout" });
   const given = (more = {}) => ({
-    1: at(first, "0/200"),
-    2: at(token, "0/260", { timeline: 3, ...more }),
+    1: at(first, "0/200", { isUnverified: true }),
+    2: at(token, "0/260", { timeline: 3, isUnverified: true, ...more }),
     3: at(first, "0/200"),
   });
   assert.equal(elect(cluster, given({ unopenedFrom: { token: first, lsn: "0/200" } })), "promote 1");

@@ -301,7 +301,7 @@ test("whatever the primary's disk has lost and whoever is late, the chosen node 
     const election = cluster.begin({ reason: "operator", target });
     const [ends, lsn] = [[primaryEnd, ...standbys.map(({ end }) => end)], lsnOf(primaryEnd)];
     const walOffer = { token, timeline: 2, endLsn: lsn, isFinal: true } as const;
-    const reports = new Map<number, Report>(hasRecovered ? [[1, position({ token, lsn })]] : []);
+    const reports = new Map<number, Report>(hasRecovered ? [[1, position({ token, lsn, isUnverified: true })]] : []);
     const gossip: Record<number, Partial<Gossip>> = {
       1: { role: "stopped", endOf: token, walOffer, lastCommit: { token, lsn } },
     };
