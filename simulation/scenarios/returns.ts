@@ -150,6 +150,26 @@ const vetoBesideStoppedPrimary: Scenario = {
   },
 };
 
+const primaryStaysDown: Scenario = {
+  name: "power-failure-and-primary-cannot-start",
+  text: "After a power failure of all nodes, the standbys fetch the last WAL of a primary whose agent runs and whose server stays down.",
+  knobs,
+  async run(script) {
+    await script.settledSet(3);
+    const primary = await script.steady();
+    const { cluster } = script;
+    const standbys = script.hosts.filter((host) => host !== primary);
+    cluster.dataPartition = new Set(standbys.map(({ id }) => id));
+    await script.until("WAL that no standby has", () => standbys.every(({ written }) => written < primary.flushed));
+    for (const { id } of script.hosts) script.crashMachine(id);
+    cluster.dataPartition.clear();
+    await script.until("the primary's new agent", () => primary.alive && cluster.processes[primary.id]?.agent.components);
+    primary.offUntilMs = never;
+    primary.killPostmaster();
+    await script.successorOf(primary);
+  },
+};
+
 const operatorEndsWait: Scenario = {
   name: "operator-ends-wait-for-recovery",
   text: "An operator who accepts a loss ends the wait for a recovering primary.",
@@ -302,6 +322,7 @@ export const returns: readonly Scenario[] = [
   slowRecoveryAfterPowerFailure,
   stoppedKeeper,
   vetoBesideStoppedPrimary,
+  primaryStaysDown,
   operatorEndsWait,
   copyOutsideSet,
   fetchFromOutsideSet,

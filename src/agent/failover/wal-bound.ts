@@ -30,7 +30,7 @@ export interface WalBoundReporterOptions extends NodeContext {
   readonly postmaster: Pick<Postmaster, "findReceivedWal">;
   readonly network: Pick<Network, "isAuthenticated">;
   readonly lease: Pick<LeaseKeeper, "mayHaveOpened">;
-  readonly record: Pick<NodeRecord, "pointedAt" | "promotedUnder" | "rejoinUnder">;
+  readonly record: Pick<NodeRecord, "pointedAt" | "promotedUnder" | "openedUnder" | "rejoinUnder">;
   readonly volumes: Pick<VolumeMonitor, "whyNotPromotable">;
   readonly serverStatus: ServerStatus;
   readonly serverMonitor: Pick<ServerMonitor, "poll" | "hasCaughtUp">;
@@ -55,7 +55,7 @@ export class WalBoundReporter {
   /** The result of reading the WAL files. */
   #read: Found | null = null;
   /** The same, after the server has exited. */
-  #stoppedAt: WalBound | null = null;
+  #stopped: Found | null = null;
 
   constructor(options: WalBoundReporterOptions) {
     this.#options = options;
@@ -81,18 +81,27 @@ export class WalBoundReporter {
     const walBound = this.#current()?.bound;
     const offer = this.offer();
     const election = this.#options.state().current;
-    const stoppedAt = this.#election !== null && !this.#mayWalChange && this.#stoppedAt;
+    const stoppedAt = this.#whileStopped()?.bound;
     return {
       ...(walBound && { walBound }),
       ...(stoppedAt && { stoppedAt }),
       ...(offer &&
-        election && { standbyOffer: { election, offer, ...(this.#mayHoldUp(election) && { isForAll: true }) } }),
+        election && {
+          standbyOffer: { election, offer, ...((stoppedAt || this.#mayHoldUp(election)) && { isForAll: true }) },
+        }),
     };
   }
 
   /** The WAL that other standbys may fetch from this node now, or null. */
   offer(): WalOffer | null {
-    return this.#options.network.isAuthenticated() ? (this.#current()?.offer ?? null) : null;
+    if (!this.#options.network.isAuthenticated()) return null;
+    return this.#current()?.offer ?? this.#whileStopped()?.offer ?? null;
+  }
+
+  #whileStopped(): Found | null {
+    const { phase, current } = this.#options.state();
+    const isCurrent = phase.kind === "recruit" && tokensEqual(this.#stopped?.bound?.election ?? null, current);
+    return isCurrent && !this.#mayWalChange ? this.#stopped : null;
   }
 
   #current(): Found | null {
@@ -156,8 +165,9 @@ export class WalBoundReporter {
     const election = this.#election?.token;
     try {
       if (serverStatus.serverGone) {
-        if (election === undefined || tokensEqual(this.#stoppedAt?.election ?? null, election)) return;
-        this.#stoppedAt = (await this.#findBound(election, null))?.bound ?? null;
+        if (election === undefined || tokensEqual(this.#stopped?.bound?.election ?? null, election)) return;
+        this.#stopped = (await this.#findOwnWal(election)) ?? (await this.#findBound(election, null));
+        if (this.#stopped !== null) sendGossip();
         return;
       }
       // Poll the server here. The reconciler does not during a pledge, and the leader needs to see that replay
@@ -170,6 +180,25 @@ export class WalBoundReporter {
       log.debug(`could not find the end of this standby's WAL: ${describeError(error)}`);
     }
   });
+
+  /**
+   * Reads the WAL that this node wrote as the primary, if its server is down and has followed no other primary since. Under the
+   * quorum guarantee, restarted standbys count only once they have it, and this server may never start again.
+   */
+  async #findOwnWal(election: Token): Promise<Found | null> {
+    const { state, record, volumes, postmaster } = this.#options;
+    const promotion = promotionOf(state(), record.promotedUnder);
+    if (promotion === undefined || state().durability.inForce === null) return null;
+    const { token, timeline, forkLsn, hasOpened } = promotion;
+    if (timeline === null || forkLsn === null || !(hasOpened || tokensEqual(record.openedUnder, token))) return null;
+    const isIntact = () =>
+      compareMarkers(record.pointedAt, token) <= 0 && !this.#mayWalChange && record.rejoinUnder(token) === null;
+    if (!isIntact() || volumes.whyNotPromotable() !== null) return null;
+    const found = await postmaster.findReceivedWal(timeline, forkLsn, null);
+    if (found === null || !isIntact()) return null;
+    const { endLsn } = found;
+    return { bound: { election, token, timeline, lsn: endLsn }, offer: { token, timeline, endLsn, canStream: true } };
+  }
 
   /** @param seen null if the server is down */
   async #findBound(election: Token, seen: ServerObservation | null): Promise<Found | null> {
