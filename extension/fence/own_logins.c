@@ -1,6 +1,6 @@
 /*
  * own_logins.c
- *		Keeps pg_replica's own logins from running users' code or waiting for a standby.
+ *		Keeps pg_replica's own logins from running users' code, or waiting for a standby or a free connection.
  *
  * A login trigger or a session library can fail, block or write. In quorum mode a write waits for a standby, which may be the
  * very node that is logging in to be rewound. The server applies this rule, because only a superuser could ask for it at login.
@@ -8,12 +8,17 @@
  * A login is ours if it has one of our application names and its role is a superuser or pg_replica.replication_user. Anyone can
  * choose a name, so the name only tells our sessions from the other sessions of these roles. PgBouncer sends no name;
  * pooler_lookup.c recognizes its lookup role.
+ *
+ * Commits that wait for a standby can also use up max_connections. The standby then makes an overflow login: a replication
+ * connection to a database, which counts against max_wal_senders instead. Such a connection accepts SQL, but not the extended
+ * query protocol that pg_rewind needs, so this file turns it into an ordinary session.
  */
 #include "postgres.h"
 
 #include "access/xact.h"
 #include "libpq/auth.h"
 #include "miscadmin.h"
+#include "replication/walsender.h"
 #include "utils/acl.h"
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
@@ -21,6 +26,12 @@
 #include "base/common.h"
 #include "base/settings.h"
 #include "fence/own_logins.h"
+
+/*
+ * Marks an overflow login (src/postgres/client/connection.ts). There is no such setting, so PostgreSQL refuses the login
+ * unless this file removes the option. A client therefore never gets a WAL sender when it expects an ordinary session.
+ */
+#define OVERFLOW_OPTION "-c pg_replica_overflow=on"
 
 static ClientAuthentication_hook_type previous_authentication = NULL;
 static bool is_own_login = false;
@@ -78,13 +89,38 @@ is_own_role(const char *name)
 	return OidIsValid(role) && (strcmp(name, pg_replica_replication_user) == 0 || superuser_arg(role));
 }
 
+/*
+ * Runs when the transaction that sets up the session ends. PostgreSQL has then checked the REPLICATION attribute and skipped
+ * the limits for ordinary connections, but has not called InitWalSender(). The postmaster thus stops this process like any
+ * backend, and its PGPROC returns to the list from which it came.
+ */
+static void
+become_ordinary_session(XactEvent event, void *arg)
+{
+	am_walsender = false;
+	am_db_walsender = false;
+}
+
+static void
+accept_overflow_login(Port *port)
+{
+	char	   *option = port->cmdline_options != NULL ? strstr(port->cmdline_options, OVERFLOW_OPTION) : NULL;
+
+	if (option == NULL || !am_db_walsender)
+		return;
+	memset(option, ' ', strlen(OVERFLOW_OPTION));
+	RegisterXactCallback(become_ordinary_session, NULL);
+}
+
 static void
 authenticated(Port *port, int status)
 {
 	if (previous_authentication)
 		previous_authentication(port, status);
-	if (status == STATUS_OK && is_own_name(port->application_name) && is_own_role(port->user_name))
-		pg_replica_begin_own_login();
+	if (status != STATUS_OK || !is_own_name(port->application_name) || !is_own_role(port->user_name))
+		return;
+	pg_replica_begin_own_login();
+	accept_overflow_login(port);
 }
 
 void

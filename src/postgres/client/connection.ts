@@ -23,6 +23,19 @@ export interface ConnectionOptions {
 const loginDeadlineMs = 60_000;
 
 /**
+ * The logins that a member needs to become or stay a standby. If the server has no free connection, they are repeated as
+ * overflow logins, which take the place of a WAL sender (extension/fence/own_logins.c). Other logins, such as a backup's,
+ * must leave those places to the standbys.
+ */
+const memberLogins: ReadonlySet<string | undefined> = new Set([
+  "pg_replica check",
+  "pg_replica clone",
+  "pg_replica prepare",
+  "pg_replica rewind",
+]);
+const overflowOption = "-c pg_replica_overflow=on";
+
+/**
  * Overrides settings with which a database owner could run code as our role, take away its privileges or lock it out,
  * and limits meant for applications: a checkpoint can take long, and a standby rejects serializable transactions.
  * Also fixes how SQL is parsed and how values are printed. Any role may set all of these. pg_replica_libpq adds the
@@ -85,9 +98,14 @@ export async function openSession(dsn: string, options: ConnectionOptions, encod
   });
   const settings = settingOptions({ ...sessionSettings, statement_timeout: String(options.query_timeout ?? 0) });
   const deadlineMs = options.connectionTimeoutMillis ?? loginDeadlineMs;
-  const logIn = (more = "") => connectWithLibpq(conninfo, `${settings} ${more}`, deadlineMs);
+  const logIn = (more = "", target = conninfo) => connectWithLibpq(target, `${settings} ${more}`, deadlineMs);
+  const mayOverflow = replication === "false" && memberLogins.has(options.application_name);
   return logIn(plainMajor === undefined ? "" : plainLoginOptions(plainMajor)).catch((error: unknown) => {
     if (!(error instanceof LoginError)) throw error;
+    if (mayOverflow && error.reason === "too-many-connections") {
+      const asWalSender = withParameters(conninfo, { replication: "database" });
+      return logIn(overflowOption, asWalSender).catch(() => Promise.reject(error));
+    }
     // insufficient_privilege: the role is not a superuser.
     if (plainMajor !== undefined && error.code === "42501") return logIn();
     // A library that is missing (class 58) or cannot be loaded (XX) ends every session. Only a superuser may override the setting.

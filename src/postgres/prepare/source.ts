@@ -94,7 +94,7 @@ export async function findSource(request: SourceRequest): Promise<Source> {
  * answers.
  */
 export async function whyNoPrimary(dsn: string): Promise<string | null> {
-  const options = { application_name: "pg_replica", query_timeout: askTimeoutMs };
+  const options = { application_name: "pg_replica check", query_timeout: askTimeoutMs };
   let why = "it has no address";
   for (const host of expandHosts(dsn)) {
     try {

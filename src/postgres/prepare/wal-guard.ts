@@ -16,8 +16,9 @@ const readSql = "SELECT pg_read_binary_file($1, 0, 8192, true) AS state";
 /** Only logs a failure. If it turns out to matter, the agent reports that. */
 export async function copyWalGuard(dsn: string, pgdata: string, log: (message: string) => void): Promise<void> {
   const slot = join("pg_replslot", walGuard);
+  const options = { application_name: "pg_replica prepare", query_timeout: 5000, connectionTimeoutMillis: 5000 };
   try {
-    const { state } = await withConnection(dsn, { query_timeout: 5000, connectionTimeoutMillis: 5000 }, (client) =>
+    const { state } = await withConnection(dsn, options, (client) =>
       oneRow<{ state: Buffer | null }>(client, readSql, [join(slot, "state")]),
     );
     if (state === null) return;

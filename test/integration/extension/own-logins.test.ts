@@ -1,7 +1,8 @@
-// pg_replica's own logins run no users' code and wait for no standby. Other logins are unaffected.
+// pg_replica's own logins run no users' code and wait for no standby or free connection. Other logins are unaffected.
 // @postgres 13 18 19
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
+import type pg from "pg";
 import { loginEnvironment } from "../../../src/features/backups/tasks/node.js";
 import { PoolerRoles } from "../../../src/features/proxy/adapters/roles.js";
 import type { Statements } from "../../../src/postgres/access/types.js";
@@ -12,6 +13,7 @@ import { replicationRoleSql } from "../../../src/postgres/client/replication-rol
 import { scramVerifier } from "../../../src/postgres/client/scram.js";
 import { major } from "../../harness/installation.js";
 import { needsPostgres } from "../../harness/versions.js";
+import { waitFor } from "../../harness/wait.js";
 import type { FakeAgentServer } from "./server.js";
 import { Attempt, backendPid, createPair, freeze, quorum, type Standby, waitsForStandby } from "./standby.js";
 
@@ -94,6 +96,55 @@ it("only our sessions may turn off synchronous_commit in quorum mode, as pg_rewi
     for (const pid of pids) await waitsForStandby(server, pid);
   });
   for (const attempt of attempts) await attempt.acknowledged();
+});
+
+describe("a server without a free connection", () => {
+  const clients: pg.Client[] = [];
+  const tooMany = { code: "53300" };
+  const ask = ([user, application_name]: Login) =>
+    withConnection(withParameters(server.dsn, { user }), { application_name }, async (client) => {
+      // A WAL sender would refuse a parameter.
+      return (await client.query("SELECT $1::int AS answer", [1])).rows;
+    });
+  /** Sessions of earlier tests may still be ending, so this counts the free connections at the end. */
+  async function fill(user: string, leftFree: number): Promise<void> {
+    const freeSql = `SELECT current_setting('max_connections')::int - count(*)::int AS free
+      FROM pg_stat_activity WHERE backend_type = 'client backend'`;
+    await waitFor(`all but ${leftFree} connections to be taken`, async () => {
+      await assert.rejects(async () => {
+        for (;;) clients.push(await server.connect({ user }));
+      }, tooMany);
+      return (await clients[0]?.query(freeSql))?.rows[0].free === leftFree;
+    });
+  }
+  before(async () => {
+    clients.push(await server.connect());
+  });
+  after(() => Promise.all(clients.map((client) => client.end())));
+
+  it("admits a member, and leaves the reserved connections to superusers", async () => {
+    await fill("app", 3);
+    const dsn = withParameters(server.dsn, { user: "replicator" });
+    await withConnection(dsn, { application_name: "pg_replica rewind" }, () => fill("postgres", 0));
+  });
+
+  it("admits a member after superusers have taken the reserved connections", async () => {
+    for (const user of ["replicator", "postgres"]) {
+      assert.deepEqual(await ask([user, "pg_replica prepare"]), [{ answer: 1 }]);
+      assert.deepEqual(await checkPeerLogin(withParameters(server.dsn, { user })), []);
+    }
+  });
+
+  it("refuses another role that gives a member's name, and our logins that no standby needs", async () => {
+    await assert.rejects(ask(["app", "pg_replica rewind"]), tooMany);
+    await assert.rejects(ask(["postgres", "pg_replica backup"]), tooMany);
+  });
+
+  it("leaves other replication connections to a database as they are", async () => {
+    const sender = await server.walsender("replicator", "pg_replica agent", "database");
+    assert.equal((await sender.query("IDENTIFY_SYSTEM")).rows.length, 1);
+    await sender.end();
+  });
 });
 
 describe("a login trigger that writes", () => {

@@ -1,4 +1,5 @@
 // A failover depends on no login, free connection, catalog lock or valid configuration file.
+// A node returns although the primary has no free connection.
 
 import assert from "node:assert/strict";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
@@ -6,9 +7,10 @@ import { join } from "node:path";
 import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { useCluster } from "../../harness/scenario.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
+import { succeed } from "../../support/commands.js";
 import { waitForQuorumSet } from "../../support/quorum.js";
 
 const { scenario } = useCluster({ settings: { "pg_replica.synchronous": "quorum", max_connections: "12" } });
@@ -18,6 +20,16 @@ async function connect(cluster: DemoCluster, name: string): Promise<pg.Client> {
   client.on("error", () => {});
   await client.connect();
   return client;
+}
+
+/** Adds superusers' sessions to `clients` until the server has no connection left, not even a reserved one. */
+async function fill(cluster: DemoCluster, name: string, clients: pg.Client[]): Promise<void> {
+  await assert.rejects(
+    async () => {
+      while (clients.length <= 12) clients.push(await connect(cluster, name));
+    },
+    { code: "53300" },
+  );
 }
 
 async function waitForQuorumStandbys(cluster: DemoCluster, primary: string): Promise<void> {
@@ -55,6 +67,38 @@ scenario("fails over while catalogs are locked and the standbys have typos and n
   await waitFor("history to name each line", async () => (await ask(cluster, primary, notices)).length === 4, 30_000);
 });
 
+scenario("rewinds and re-clones a node while the primary has no free connection", async (cluster) => {
+  const { primary: former } = await standing(cluster);
+  await waitForQuorumStandbys(cluster, former);
+  const senders = await ask<{ pid: number }>(cluster, former, "SELECT pid FROM pg_stat_replication");
+  for (const { pid } of senders) process.kill(pid, "SIGSTOP");
+  await ask(cluster, former, "CHECKPOINT");
+  await cluster.node(former).killHost();
+  const { name: primary } = await cluster.waitForPrimary(names(cluster).filter((name) => name !== former));
+  const observer = await connect(cluster, primary);
+  const clients = [observer];
+  const log = await watchLog(cluster, former);
+  const waitForReturn = async (outcome: RegExp) => {
+    await waitFor(`${outcome} in the log`, () => log().then((text) => outcome.test(text) || text.slice(-2000)), 60_000);
+    const sql = "SELECT FROM pg_stat_replication WHERE sync_state = 'quorum'";
+    await waitFor("two quorum standbys", async () => (await observer.query(sql)).rowCount === 2, 30_000);
+  };
+  try {
+    // Another node's check may hold a connection for a moment.
+    await waitFor("every connection to be taken", () =>
+      fill(cluster, primary, clients).then(() => clients.length === 12),
+    );
+    cluster.node(former).startHost();
+    await waitForReturn(/rewound from/);
+    await succeed(cluster, former, "reinit", former, "--yes");
+    await waitForReturn(/rebuilt from/);
+    assert.doesNotMatch(await log(), /too many clients/);
+  } finally {
+    for (const client of clients) await client.end();
+  }
+});
+
+// This leaves a node down, so it comes last.
 scenario("fails over while the standbys have no free connection and their workers were terminated", async (cluster) => {
   const before = await standing(cluster);
   await waitForQuorumStandbys(cluster, before.primary);
@@ -67,12 +111,7 @@ scenario("fails over while the standbys have no free connection and their worker
       await clients[0]?.query(
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname IS NOT NULL AND pid <> pg_backend_pid()",
       );
-      await assert.rejects(
-        async () => {
-          while (clients.length <= 12) clients.push(await connect(cluster, name));
-        },
-        { code: "53300" },
-      );
+      await fill(cluster, name, clients);
     }
     await cluster.node(before.primary).killHost();
     const { name } = await cluster.waitForPrimary(standbys);
