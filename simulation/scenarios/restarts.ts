@@ -1,4 +1,4 @@
-/** Stops of the service while unlogged tables have rows, and a primary whose WAL volume fills. */
+/** Restarts and power failures with and without unlogged rows, and a primary whose WAL volume fills. */
 import { tokensEqual } from "../../src/control/values/token.js";
 import type { AgentHost } from "../world/agent/host.js";
 import { reserveBytes } from "../world/postgres/slots.js";
@@ -82,6 +82,35 @@ const allNodesStop = (startsFirst: "primary" | "standbys"): Scenario => ({
   },
 });
 
+const hostLostInRestart = (hasUnloggedRows: boolean): Scenario => ({
+  name: `host-lost-in-restart-${hasUnloggedRows ? "with" : "without"}-unlogged-rows`,
+  text: `A host that is lost during a restart in place is ${hasUnloggedRows ? "awaited for its rows" : "replaced like any other"}.`,
+  knobs: { ...knobs, hasUnloggedRows },
+  async run(script) {
+    await script.settledSet(3);
+    for (const stage of ["stopping", "down"] as const) {
+      const primary = await script.steady();
+      const token = script.state.current;
+      script.agent(primary.id).command("restart", { node: primary.config.nodeId, inPlace: true });
+      await script.until("the shutdown", () => primary.phase === "stopping");
+      primary.offUntilMs = Number.POSITIVE_INFINITY;
+      if (stage === "down")
+        await script.until("the permit", () => tokensEqual(script.state.restartPermit?.token ?? null, token));
+      script.crashMachine(primary.id, Number.POSITIVE_INFINITY);
+      if (hasUnloggedRows && stage === "down") {
+        await script.sleep(25_000);
+        script.expect(tokensEqual(script.state.current, token), "no failover");
+      }
+      const withinMs = hasUnloggedRows ? 60_000 : 15_000;
+      await script.until("a failover", () => !tokensEqual(script.state.current, token), withinMs);
+      await script.successorOf(primary);
+      script.switchOn(primary.id);
+      await script.until("the old primary to follow", () => primary.upstream !== null);
+      await script.settledSet(3);
+    }
+  },
+});
+
 /** Stops the consumers, has the standbys give up their copies, and then fills the primary's volume until it crashes. */
 async function fillVolumes(script: Script): Promise<[primary: AgentHost, standby: AgentHost]> {
   const [primary, standby, other] = await script.trio();
@@ -122,6 +151,8 @@ export const restarts: readonly Scenario[] = [
   serviceStaysDown,
   allNodesStop("primary"),
   allNodesStop("standbys"),
+  hostLostInRestart(false),
+  hostLostInRestart(true),
   fullVolume("space"),
   fullVolume("failover"),
 ];

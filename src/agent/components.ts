@@ -412,15 +412,9 @@ export class Components {
     });
 
     // 5. Restarts and other operations
-    this.inPlace = new RestartInPlace({
-      ...context,
-      store,
-      postmaster: env.postmaster,
-      driver,
-      lease,
-      record,
-      serverStatus,
-    });
+    this.inPlace = new RestartInPlace(
+      withServer(env, { ...context, store, postmaster, driver, lease, record, serverStatus }),
+    );
     const { inPlace } = this;
     this.restartSchedule = new RestartSchedule(
       { ...context, store, clock: optional.restartSchedule.part.clock },

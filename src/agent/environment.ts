@@ -14,6 +14,7 @@ import type { NodeView } from "../control/view/node-view.js";
 import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import type { RejoinNote } from "../postgres/prepare/index.js";
+import type { UnloggedFile } from "../postgres/server/unlogged.js";
 import type { ArchiveRequest, ArchiveState } from "../postgres/standby-cluster/types.js";
 import type { LocalServer, RestartProbes } from "../postgres/types.js";
 import type { ArchiveLeftovers } from "../postgres/wal/leftover-wal.js";
@@ -170,10 +171,8 @@ export interface Postmaster {
   waitForShutdownCheckpoint(timeoutMs: number): Promise<Lsn>;
   /** Without it, a shutdown never appears to advance. @throws after a torn read of pg_control */
   shutdownProgress?(): ShutdownProgress;
-  /** The size of the files of unlogged tables and sequences, which exist only on a primary. */
-  unloggedBytes(): Promise<number>;
-  /** Also works on a standby. */
-  hasUnloggedTables(): Promise<boolean>;
+  /** The unlogged tables and sequences. A standby has them too, but without their data. */
+  unloggedFiles(): Promise<readonly UnloggedFile[]>;
   /** Returns how many of the processes still existed. */
   endBackends(pids: readonly number[]): number;
   /** Resolves with null after a torn read, and rejects if pg_control is unreadable. */

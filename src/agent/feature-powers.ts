@@ -103,7 +103,7 @@ export function commandContextFor(feature: AgentFeature, context: CommandContext
     restartServer: denied,
     reloadServer: denied,
     recloneServer: denied,
-    inPlace: { whyNot: denied, unloggedBytes: denied, plan: denied, cancel: denied },
+    inPlace: { whyNot: denied, surveyUnlogged: denied, plan: denied, cancel: denied },
     restartSchedule: { requireEmpty: denied, add: denied, cancel: denied },
   };
 }

@@ -84,13 +84,15 @@ async function releaseAndLinger(options: ServerExitOptions): Promise<void> {
   const token = lease.token ?? replacedToken(options);
   if (token !== null) await releaseLease(options, token);
   const isFinished = () => isReplaced(options) || !postmaster.hasDataDirectory();
+  // Stay for longer during a restart in place, so that a slow `prepare` is not taken for a lost host.
+  const staysMs = options.inPlace.isReplacedIfSilent ? voteOnMs : lingerMs;
   // Before a rejoin or a hold, keep voting until `prepare` asks for an agent.
   await keepRunning(
     clock,
     lock,
     serverStatus.rejoining || options.startBlocker.isWritten
       ? { isDone: () => false, timeoutMs: voteOnMs }
-      : { isDone: isFinished, timeoutMs: endedAtMs + lingerMs - clock.now() },
+      : { isDone: isFinished, timeoutMs: endedAtMs + staysMs - clock.now() },
   );
   // Keep voting for longer after a crash. A fault that keeps one standby from starting may affect all of them, and the
   // primary would then lose its majority.

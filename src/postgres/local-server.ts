@@ -26,6 +26,7 @@ import { maintainSlots } from "./replication/slots.js";
 import { isFlushedBy, SyncListSetter } from "./replication/sync-standbys.js";
 import { createSlotAccess } from "./retention/slot-access.js";
 import { PromotionWatch, type ReplayEnd, StartupProcess } from "./server/startup-process.js";
+import { describeUnlogged } from "./server/unlogged.js";
 import { createUpstreamAccess } from "./standby-cluster/access.js";
 import type { LocalServer } from "./types.js";
 import { findTableVolumes } from "./volumes/table-volumes.js";
@@ -181,6 +182,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     },
     holdTransactions: (ms) => access.holdTransactions(ms),
     openTransactions: () => openTransactions(access.sql),
+    describeUnlogged: (databaseOid, paths) => describeUnlogged(access, databaseOid, paths),
     countCommits: (piece, deadlineMs) => countCommits(options, piece, deadlineMs),
     unflushedToken: () => readUnflushedToken(stateDir),
     relaxedToken: () => readRelaxedToken(stateDir),

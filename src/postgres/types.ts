@@ -17,6 +17,7 @@ import type { ExpectedMarker } from "./replication/marker-reader.js";
 import type { PledgeOptions, PledgeResult } from "./replication/pledge.js";
 import type { MemberSlots } from "./replication/slots.js";
 import type { SlotAccess } from "./retention/slot-access-types.js";
+import type { UnloggedRelation } from "./server/unlogged.js";
 import type { UpstreamAccess } from "./standby-cluster/types.js";
 import type { TestableVolume } from "./volumes/testable-volume.js";
 import type { ArchivedTimelines } from "./wal/archived-timelines.js";
@@ -94,6 +95,8 @@ export interface LocalServer {
   keepLogicalSlots(wish: LogicalSlotWish): Promise<SlotsFound>;
   /** Writes and flushes a WAL record, as a commit does. @param leastDeadlineMs how long a slow commit may take */
   probeCommit(markerKey: string, leastDeadlineMs?: number): Promise<void>;
+  /** Looks up the unlogged relations that have these files, in the catalogs of one database. */
+  describeUnlogged(databaseOid: number, paths: readonly string[]): Promise<readonly UnloggedRelation[]>;
   /** The volumes that hold tables but no WAL. Absent on a node without a server. */
   tableVolumes?(): Promise<readonly TestableVolume[]>;
   /** Resolves when the postmaster has answered a new connection, in whatever state the server is. */

@@ -210,6 +210,7 @@ export function modelServer(
     writeRecord: () => process.step(0, "write a record", () => undefined).then(writeRecord),
     probeCommit: async (_markerKey, leastDeadlineMs = 0) =>
       void (await writeRecord(Math.max(writeTimeoutMs, leastDeadlineMs), true)),
+    describeUnlogged: async () => [],
     tableVolumes: async () =>
       cluster.knobs.hasSeparateVolumes ? tableVolumes.map((kind) => testableVolume(process, kind)) : [],
     async checkpoint(onProgress) {

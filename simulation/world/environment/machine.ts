@@ -88,8 +88,8 @@ export function modelPostmaster(process: Process, link: Environment["link"]): Po
       return process.step(0, "shutdown checkpoint", () => lsn);
     },
     endBackends: () => 0,
-    unloggedBytes: async () => (host.cluster.knobs.hasUnloggedRows ? 8192 : 0),
-    hasUnloggedTables: async () => host.cluster.knobs.hasUnloggedRows,
+    unloggedFiles: async () =>
+      host.cluster.knobs.hasUnloggedRows ? [{ path: "base/5/1", databaseOid: 5, bytes: 8192, looksUnused: false }] : [],
     readControlFile: async () => ({ redoLsn: toLsn(host.replayed), walSegmentBytes: 1 << 24 }),
     walFreeBytes: async () => host.retained.freeBytes,
     oldestWalLsn: async () => toLsn(host.lostWal?.how === "removed" ? host.lostWal.upTo : 0),

@@ -30,6 +30,7 @@ export const noServer: LocalServer = {
   checkpoint: refuse,
   holdTransactions: refuse,
   openTransactions: refuse,
+  describeUnlogged: refuse,
   countCommits: refuse,
   countClients: refuse,
   terminateReaders: refuse,

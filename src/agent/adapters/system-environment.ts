@@ -16,7 +16,7 @@ import { whyNoPrimary } from "../../postgres/prepare/source.js";
 import * as postmaster from "../../postgres/server/postmaster.js";
 import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primary-start.js";
 import { readShutdownProgress } from "../../postgres/server/shutdown-progress.js";
-import { hasUnloggedTables, unloggedBytes } from "../../postgres/server/unlogged.js";
+import { unloggedFiles } from "../../postgres/server/unlogged.js";
 import { holdFile } from "../../postgres/start-orders.js";
 import type { LocalServer, RestartProbes } from "../../postgres/types.js";
 import { walVolumeFreeBytes } from "../../postgres/volumes/wal-volume.js";
@@ -203,8 +203,7 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
     walFreeBytes: () => walVolumeFreeBytes(pgdata),
     oldestWalLsn: () => oldestWalLsn(pgdata),
     // A scan outlasts its caller on slow storage. Scans that piled up would use the threads that the Raft log needs.
-    unloggedBytes: new Queue().coalesce(() => unloggedBytes(pgdata)),
-    hasUnloggedTables: new Queue().coalesce(() => hasUnloggedTables(pgdata)),
+    unloggedFiles: new Queue().coalesce(() => unloggedFiles(pgdata)),
     probeWalWrite: () => probeWrite(join(pgdata, "pg_wal")),
     findWalEnd: (timeline, from) => findWalEnd(pgdata, timeline, from),
     findReceivedWal: (timeline, from, receivedLsn) => findReceivedWal(pgdata, timeline, from, receivedLsn),

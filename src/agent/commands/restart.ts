@@ -17,6 +17,7 @@ import { command } from "../requests/command.js";
 import { type CommandContext, namedMember, primaryId, requireNoConflict } from "../requests/context.js";
 import { checkedByHandler, nodeArg, noResult, onlyNode, outline, stepArg } from "../requests/schemas.js";
 import { defaultRestartWaitMs } from "../server/restart-in-place.js";
+import { ifMeasuredInTime } from "../server/unlogged.js";
 import { requireServer, requireSteady } from "./node.js";
 import { requireRestartable } from "./preflight.js";
 import { dueTime } from "./schedule.js";
@@ -99,12 +100,17 @@ async function restartNode(context: CommandContext, request: v.InferOutput<typeo
   const requireTurn = () => requireTurnOf(context, request.step);
   requireTurn();
   await requireConditions(context, member, request);
+  // Look for unlogged data now, because the catalogs are out of reach once the server stops, and clients wait after the drain.
+  const surveyed = needsPermit(context, member)
+    ? ifMeasuredInTime(context.clock, context.inPlace.surveyUnlogged())
+    : null;
   await checkRestart(context, member, request);
+  const survey = await surveyed;
   requireTurn();
   const stop = async () => {
     requireTurn();
     checkRole(context, member, request);
-    const isPlanned = await context.inPlace.plan(request.timeoutMs ?? defaultRestartWaitMs);
+    const isPlanned = await context.inPlace.plan(request.timeoutMs ?? defaultRestartWaitMs, survey);
     if (!isPlanned && needsPermit(context, member)) {
       throw notInPlace(member, context.inPlace.whyNot() ?? "its state directory is not writable");
     }

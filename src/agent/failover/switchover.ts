@@ -29,11 +29,12 @@ import { sleep, withTimeout } from "../runtime/clock.js";
 import type { Hooks } from "../server/hooks.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import { consumersOf, type Shutdown } from "../server/shutdown.js";
+import { surveyUnlogged } from "../server/unlogged.js";
 import type { ExitNotice } from "./exit-notice.js";
 
 export interface SwitchoverOptions extends NodeContext {
-  readonly server: Pick<LocalServer, "checkpoint" | "holdTransactions" | "openTransactions">;
-  readonly postmaster: Pick<Postmaster, "unloggedBytes" | "hasUnloggedTables">;
+  readonly server: Pick<LocalServer, "checkpoint" | "holdTransactions" | "openTransactions" | "describeUnlogged">;
+  readonly postmaster: Pick<Postmaster, "unloggedFiles">;
   readonly hooks: Pick<Hooks, "preSwitchover" | "repeatRole">;
   readonly poolers: DrainParticipants;
   readonly retention: { beforeSwitchover(): Promise<void> };
@@ -157,17 +158,16 @@ export class Switchover {
    * Throws if unlogged tables have rows that this switchover must keep. Returns the check to repeat after the drain, or null if
    * there are no such tables, so that clients do not wait for a scan. A scan has no time limit, because a large database needs long.
    */
-  async #guardUnloggedRows(signal: AbortSignal): Promise<(() => Promise<void>) | null> {
-    const { postmaster, state } = this.#options;
-    const refusal = refusalForUnloggedRows(state());
+  async #guardUnloggedRows(signal: AbortSignal): Promise<(() => Promise<unknown>) | null> {
+    const refusal = refusalForUnloggedRows(this.#options.state());
     if (refusal === null) return null;
     this.#report("looking for unlogged tables");
-    if (!(await this.#await(postmaster.hasUnloggedTables(), signal))) return null;
     const requireNoRows = async () => {
-      if ((await this.#await(postmaster.unloggedBytes(), signal)) > 0) throw new Error(refusal);
+      const { hasRelations, data } = await this.#await(surveyUnlogged(this.#options), signal);
+      if (data.length > 0) throw new Error(refusal);
+      return hasRelations;
     };
-    await requireNoRows();
-    return requireNoRows;
+    return (await requireNoRows()) ? requireNoRows : null;
   }
 
   /**

@@ -12,6 +12,7 @@ import { currentHolder, isElectable, majorityOf, nodeName } from "../../control/
 import type { Finding } from "../../control/values/findings.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { candidateHint, whyNotPromoted } from "../../control/view/progress.js";
+import type { UnloggedSurvey } from "../../postgres/server/unlogged.js";
 import type { RestartProbes } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { CommandError } from "../errors.js";
@@ -57,9 +58,9 @@ export interface CommandContext {
   /** See `RestartInPlace`. */
   readonly inPlace: {
     whyNot(): string | null;
-    plan(waitMs: number): Promise<boolean>;
+    plan(waitMs: number, survey: UnloggedSurvey | null): Promise<boolean>;
     cancel(): void;
-    unloggedBytes(): Promise<number>;
+    surveyUnlogged(): Promise<UnloggedSurvey>;
   };
   /** See `RestartSchedule`. */
   readonly restartSchedule: {

@@ -13,21 +13,28 @@ import type { Lsn } from "../../control/types.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
+import type { UnloggedCatalog, UnloggedFile, UnloggedSurvey } from "../../postgres/server/unlogged.js";
 import { restartNoteFile } from "../../postgres/start-orders.js";
 import { Queue } from "../../storage/queue.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
-import type { Postmaster, StateStore } from "../environment.js";
+import type { StateStore } from "../environment.js";
 import { waitUntil, withTimeout } from "../runtime/clock.js";
 import { modeOf } from "../runtime/mode.js";
 import type { LeaseKeeper } from "./lease.js";
 import type { NodeRecord } from "./node-record.js";
 import type { ServerStatus } from "./status.js";
-import { scanTimeoutMs } from "./unlogged.js";
+import {
+  dataAmong,
+  ifMeasuredInTime,
+  listTables,
+  scanTimeoutMs,
+  surveyUnlogged,
+  type UnloggedSources,
+} from "./unlogged.js";
 
-export interface RestartInPlaceOptions extends NodeContext {
+export interface RestartInPlaceOptions extends NodeContext, UnloggedSources {
   readonly store: Pick<StateStore, "readFile" | "writeFile">;
-  readonly postmaster: Pick<Postmaster, "unloggedBytes" | "hasUnloggedTables">;
   readonly driver: Pick<RaftDriver, "refusalOf" | "status" | "campaign">;
   readonly lease: Pick<LeaseKeeper, "token" | "live">;
   readonly record: Pick<NodeRecord, "saveLeaseBoot">;
@@ -46,12 +53,25 @@ const noteSchema = v.pipe(
     claimed: v.exactOptional(v.boolean()),
     /** True if the service was stopped while unlogged tables may have had rows. */
     hasUnloggedRows: v.exactOptional(v.boolean()),
+    /** True for a requested restart in which a failover would lose no unlogged data. */
+    isUnloggedEmpty: v.exactOptional(v.boolean()),
   }),
 );
 type Note = v.InferOutput<typeof noteSchema>;
 
-/** How long the leader waits for a restarting primary whose agents have gone silent. */
+/** A search for unlogged data that has begun with the shutdown. */
+interface Scan {
+  /** Null if the files could not be read. */
+  readonly data: Promise<readonly UnloggedFile[] | null>;
+  readonly untilMs: number;
+  /** False if the agent has stopped the server. */
+  readonly isStopOfService: boolean;
+}
+
+/** How long the leader waits for a restarting primary whose agents have gone silent, if it may have unlogged data. */
 const longestSilenceMs = 30_000;
+/** The least wait without such data, however short the lease is. No agent runs while the postmaster starts. */
+const shortestSilenceMs = 7000;
 /** How long the leader waits for a primary that restarts in place, unless a request says otherwise. */
 export const defaultRestartWaitMs = 300_000;
 /** A standby that starts beside a running primary hears from it within this time. */
@@ -68,8 +88,9 @@ export class RestartInPlace {
   readonly #options: RestartInPlaceOptions;
   #note: Note | null = null;
   readonly #writes = new Queue();
-  /** The search for unlogged rows that a stop of the service has begun. */
-  #scan: { readonly hasRows: Promise<boolean>; readonly untilMs: number } | null = null;
+  #scan: Scan | null = null;
+  /** What was found before the planned restart. A stop of the service leaves no time for that. */
+  #survey: UnloggedSurvey | null = null;
   /** Null until the search has begun, and true while it runs. */
   #mayHaveUnloggedTables: boolean | null = null;
   readonly #startedAtMs: number;
@@ -106,7 +127,18 @@ export class RestartInPlace {
       if (lease.live || serverStatus.serverGone || serverStatus.observation?.inRecovery === true) this.#note = null;
     }
     if (this.#note === null) return 0;
-    return Math.max(0, Math.min(longestSilenceMs, Math.floor(this.#note.awaitedUntilMs - clock.wallMs())));
+    return Math.max(0, Math.min(this.#silenceMs(), Math.floor(this.#note.awaitedUntilMs - clock.wallMs())));
+  }
+
+  /** True if this node is replaced as soon as any other silent primary, because there is no unlogged data to wait for. */
+  get isReplacedIfSilent(): boolean {
+    return this.#note?.isUnloggedEmpty === true;
+  }
+
+  #silenceMs(): number {
+    const { leaseMs, config } = this.#options;
+    if (!this.isReplacedIfSilent) return longestSilenceMs;
+    return Math.min(longestSilenceMs, Math.max(shortestSilenceMs, leaseMs() + config().failoverDelayMs));
   }
 
   /**
@@ -122,7 +154,10 @@ export class RestartInPlace {
     if (gossip.get(holder)?.written !== undefined) return false;
     if (this.#mayHaveUnloggedTables === null) {
       this.#mayHaveUnloggedTables = true;
-      const found = postmaster.hasUnloggedTables().catch(() => true);
+      const found = postmaster.unloggedFiles().then(
+        (files) => files.length > 0,
+        () => true,
+      );
       void found.then((hasTables) => {
         this.#mayHaveUnloggedTables = hasTables;
       });
@@ -130,8 +165,8 @@ export class RestartInPlace {
     return this.#mayHaveUnloggedTables;
   }
 
-  unloggedBytes(): Promise<number> {
-    return this.#options.postmaster.unloggedBytes();
+  surveyUnlogged(): Promise<UnloggedSurvey> {
+    return surveyUnlogged(this.#options);
   }
 
   /** Returns why this server cannot restart as the primary, or null. */
@@ -152,11 +187,14 @@ export class RestartInPlace {
    * Call this before the server stops. The note tells `prepare`, which may run before this agent has seen the exit, to
    * wait for the outcome. Returns false if the restart cannot be made in place.
    * @param waitMs how long the leader should refrain from a failover
+   * @param survey null if it is unknown whether there is unlogged data
    */
-  async plan(waitMs: number): Promise<boolean> {
+  async plan(waitMs: number, survey: UnloggedSurvey | null = null): Promise<boolean> {
     const { lease, clock, sendGossip, log } = this.#options;
     if (lease.token === null || this.whyNot() !== null) return false;
-    const note = { token: lease.token, awaitedUntilMs: waitMs > 0 ? clock.wallMs() + waitMs : 0 };
+    this.#survey = survey;
+    const awaitedUntilMs = waitMs > 0 ? clock.wallMs() + waitMs : 0;
+    const note = { token: lease.token, awaitedUntilMs, ...(survey?.data.length === 0 && { isUnloggedEmpty: true }) };
     const isSaved = await withTimeout(clock, noteLimitMs, this.#save(note));
     if (isSaved === undefined) {
       log.warning(`could not write "${restartNoteFile}" in the state directory within ${noteLimitMs / 1000} s`);
@@ -173,32 +211,46 @@ export class RestartInPlace {
    * unlogged tables have rows. Nobody can tell such a stop from the first half of a restart.
    */
   serverStopping(): void {
-    const { clock, state, selfId, serverStatus } = this.#options;
-    if (this.isPlanned || serverStatus.leaving || this.#scan !== null || this.whyNot() !== null) return;
+    const { state, selfId, serverStatus } = this.#options;
+    if (this.#scan !== null) return;
+    // Look again before a requested restart, because rows may have been written since the survey.
+    if (this.isPlanned && this.isReplacedIfSilent) this.#beginScan({ isStopOfService: false });
+    if (this.isPlanned || serverStatus.leaving || this.whyNot() !== null) return;
     const hasSuccessor = wouldFailOver(state(), selfId);
     // Plan first, because the server may exit and `prepare` may run before the tables have been measured.
     void this.plan(hasSuccessor ? defaultRestartWaitMs : 0);
-    const hasRows = this.unloggedBytes().then(
-      (bytes) => {
-        if (bytes === 0 && hasSuccessor && this.#scan !== null) this.cancel();
-        return bytes > 0;
-      },
-      () => true,
-    );
-    this.#scan = { hasRows, untilMs: clock.now() + scanTimeoutMs };
+    void this.#beginScan({ isStopOfService: true }).data.then((data) => {
+      if (data?.length === 0 && hasSuccessor && this.#scan !== null) this.cancel();
+    });
+  }
+
+  #beginScan({ isStopOfService }: Pick<Scan, "isStopOfService">): Scan {
+    const data = this.#findData().catch(() => null);
+    this.#scan = { data, untilMs: this.#options.clock.now() + scanTimeoutMs, isStopOfService };
+    return this.#scan;
+  }
+
+  async #findData(): Promise<readonly UnloggedFile[]> {
+    return dataAmong(await this.#options.postmaster.unloggedFiles(), this.#catalog);
+  }
+
+  get #catalog(): UnloggedCatalog {
+    return this.#survey?.catalog ?? new Map();
   }
 
   /**
-   * Returns true if the stopped server may have unlogged rows. The scan has had the whole shutdown, which is long where the
-   * storage is slow. It gets little more, because the machine may be about to go down before the shutdown is recorded.
+   * Returns the unlogged data of the stopped server, or null if it is unknown. The scan has had the whole shutdown, which is long
+   * where the storage is slow. It gets little more, because the machine may be about to go down before the shutdown is recorded.
    */
-  async #endScan(): Promise<boolean> {
+  async #endScan(scan: Scan): Promise<readonly UnloggedFile[] | null> {
     const { clock } = this.#options;
-    if (this.#scan === null) return false;
-    const hasRows = await withTimeout(clock, Math.max(0, this.#scan.untilMs - clock.now()), this.#scan.hasRows);
+    const data = await withTimeout(clock, Math.max(0, scan.untilMs - clock.now()), scan.data);
     // A later result must not cancel a restart for which the token has been kept.
     this.#scan = null;
-    return hasRows ?? true;
+    if (!data?.length || !data.every(({ looksUnused }) => looksUnused)) return data ?? null;
+    // Read the sequences again, because only now do their files show whether they have advanced.
+    const written = await ifMeasuredInTime(clock, this.#findData());
+    return written?.filter(({ looksUnused }) => !looksUnused) ?? null;
   }
 
   cancel(): void {
@@ -210,19 +262,26 @@ export class RestartInPlace {
    * the lease nor announce the exit: either could take effect after the server has resumed writing.
    */
   async keepToken(token: Token, shutdownLsn: Lsn): Promise<boolean> {
-    const { state, record, submit, log } = this.#options;
-    const hasUnloggedRows = this.isPlanned && (await this.#endScan());
+    const { state, selfId, record, submit, sendGossip, log } = this.#options;
+    const scan = this.isPlanned ? this.#scan : null;
+    const data = scan === null ? this.#survey?.data : await this.#endScan(scan);
+    const mayHaveData = data?.length !== 0;
+    const hasSuccessor = wouldFailOver(state(), selfId);
+    if (scan?.isStopOfService && !mayHaveData && hasSuccessor) this.cancel();
     const note = this.#note;
     if (note === null || !this.isPlanned || !tokensEqual(state().current, token) || state().handover !== null)
       return false;
     // Stop tying the lease to this boot. A clone of this machine could claim the permit, so starting as a standby here
     // no longer proves that the lease has ended.
     await record.saveLeaseBoot(false);
+    const forData = scan?.isStopOfService ? this.#shortWait() : { isUnloggedEmpty: false };
     // Keep the token even if this write fails, because a write that reports an error may still have reached the disk.
-    await this.#save({ ...note, token, shutdownLsn, ...(hasUnloggedRows && this.#shortWait()) });
-    if (hasUnloggedRows && wouldFailOver(state(), this.#options.selfId)) {
+    await this.#save({ ...note, token, shutdownLsn, ...(scan !== null && mayHaveData && forData) });
+    if (note.isUnloggedEmpty && mayHaveData) sendGossip();
+    if (data !== undefined && mayHaveData && hasSuccessor) {
       const wait = `the cluster waits ${longestSilenceMs / 1000} s for this server to return, to keep its unlogged tables`;
-      log.warning(`${wait}; to fail over now, run "pg_replica failover" on another node`);
+      const names = data === null ? "" : ` (${listTables(data, this.#catalog)})`;
+      log.warning(`${wait}${names}; to fail over now, run "pg_replica failover" on another node`);
     }
     const outcome = await submit({ type: "permitRestart", token, shutdownLsn });
     if (!outcome.ok) log.info(`the restart permit will be requested again at the next start: ${outcome.message}`);

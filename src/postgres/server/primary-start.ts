@@ -7,7 +7,7 @@ import { bootId } from "../../storage/state-dir-lock.js";
 import { readControlFile } from "../formats/control-file.js";
 import { adoptionFile, restartNoteFile } from "../start-orders.js";
 import { isServerRunning, waitForShutdownCheckpoint } from "./postmaster.js";
-import { unloggedBytes } from "./unlogged.js";
+import { unloggedFiles } from "./unlogged.js";
 
 /** Read and removed by extension/primary_start.c. */
 const ticketFile = "primary-start";
@@ -63,7 +63,7 @@ export async function prepareAdoptedStart(pgdata: string, stateDir: string): Pro
   const path = join(stateDir, adoptionFile);
   if (!existsSync(path) || existsSync(join(stateDir, "meta"))) return false;
   const lsn = await cleanShutdownLsn(pgdata);
-  if (lsn === null || (await unloggedBytes(pgdata, { mayBlock: true })) === 0) return false;
+  if (lsn === null || (await unloggedFiles(pgdata, { mayBlock: true })).every(({ bytes }) => bytes === 0)) return false;
   replaceFileDurably(path, lsn);
   await writeStartTicket(pgdata, stateDir);
   return true;

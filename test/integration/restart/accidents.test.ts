@@ -43,9 +43,11 @@ async function stopAndClaim(cluster: DemoCluster): Promise<{ node: DemoNode; not
 
 underLoad("a restart in place loses no commit and restores standby.signal", async (cluster, load) => {
   await fillUnlogged(cluster, "a");
+  const log = await watchLog(cluster, "a");
   const { code, err } = await pgReplica(cluster, "b", "restart", "a", "--in-place", "--yes");
   assert.equal(code, 0, err);
   assert.equal(await unloggedRows(cluster, "a"), 1000);
+  await waitForText(log, /waits 30 s for this server to return.*\.public\.scratch\)/);
   assert.ok(existsSync(join(cluster.node("a").pgdata, "standby.signal")));
   await settle(load, "none");
 });
@@ -95,14 +97,22 @@ scenario(
 );
 
 scenario("a switchover asks about unlogged rows, and a rolling restart switches over without them", async (cluster) => {
-  assert.match((await pgReplica(cluster, "b", "switchover")).err, /which empties all unlogged tables.*--yes/s);
-  await ask(cluster, "a", "CREATE UNLOGGED TABLE indexed (i int PRIMARY KEY, t text, a int[])");
+  const question = /\.public\.scratch\n.*which empties all unlogged tables.*--yes/s;
+  assert.match((await pgReplica(cluster, "b", "switchover")).err, question);
+  const columns = "i serial PRIMARY KEY, t text, a int[], n int GENERATED ALWAYS AS IDENTITY";
+  await ask(cluster, "a", `CREATE UNLOGGED TABLE indexed (${columns})`);
   for (const index of ["hash (i)", "brin (i)", "gin (a)", "spgist (t)", "gist (point(i, i))"])
     await ask(cluster, "a", `CREATE INDEX ON indexed USING ${index}`);
-  await ask(cluster, "a", "INSERT INTO indexed VALUES (1, 'one', '{1}')");
+  await ask(cluster, "a", "INSERT INTO indexed VALUES (DEFAULT, 'one', '{1}')");
   await ask(cluster, "a", "TRUNCATE scratch, indexed");
   assert.doesNotMatch((await pgReplica(cluster, "b", "switchover")).err, /unlogged/);
   assert.match((await pgReplica(cluster, "b", "restart", "--rolling", "--dry-run")).out, /switch over from a/);
+  // A restart in place does not ask the cluster to wait for empty tables or their sequences.
+  const log = await watchLog(cluster, "a");
+  const inPlace = await pgReplica(cluster, "b", "restart", "a", "--in-place", "--yes");
+  assert.equal(inPlace.code, 0, inPlace.err);
+  await cluster.waitForHealthy(deadlineMs);
+  assert.doesNotMatch(await log(), /to keep its unlogged tables/);
   // Rows that arrive during the standbys' restarts stop the operation before its switchover.
   const pid = cluster.node("b").postmasterPid();
   const restart = pgReplica(cluster, "a", "restart", "--rolling", "--yes");
@@ -133,7 +143,10 @@ scenario(
     await moveTo("b");
     await ask(cluster, "b", "CREATE UNLOGGED SEQUENCE tickets");
     assert.equal(await next(), 1);
-    assert.match((await pgReplica(cluster, "a", "restart", "--rolling", "--dry-run")).err, /b stays the primary/);
+    assert.match(
+      (await pgReplica(cluster, "a", "restart", "--rolling", "--dry-run")).err,
+      /\.public\.tickets\n.*b stays the primary/s,
+    );
     for (const name of ["c", "b"]) await cluster.node(name).stopService();
     cluster.node("b").startHost();
     await cluster.waitForPrimary(["b"]);

@@ -60,7 +60,7 @@ underLoad(
     await fillUnlogged(cluster, "a");
     assert.match(
       await succeed(cluster, "switchover", "--dry-run"),
-      /unlogged tables and sequences on node "a" hold \d+ kB/,
+      /unlogged tables and sequences on node "a" hold \d+ kB.*: \w+\.public\.scratch$/m,
     );
     await ask(cluster, "a", "ALTER SYSTEM SET max_wal_senders = 2");
     assert.match((await pgReplica(cluster, "a", "restart", "--rolling", "--yes")).err, /this cluster needs 4/);

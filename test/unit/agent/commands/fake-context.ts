@@ -53,7 +53,12 @@ export function fakeContext(cluster: Cluster, { members = {}, ...overrides }: Co
     rejoining: () => false,
     whyNotClonable: async () => null,
     restartServer: () => {},
-    inPlace: { unloggedBytes: async () => 0, whyNot: () => null, plan: async () => true, cancel: () => undefined },
+    inPlace: {
+      surveyUnlogged: async () => ({ hasRelations: false, data: [], catalog: new Map() }),
+      whyNot: () => null,
+      plan: async () => true,
+      cancel: () => undefined,
+    },
     restartSchedule: { requireEmpty: () => {}, add: async () => {}, cancel: async () => {} },
     reloadServer: async () => true,
     recloneServer: (source) => void rebuilds.push(source),

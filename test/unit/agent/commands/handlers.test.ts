@@ -89,7 +89,12 @@ function context(options: {
       checkReadiness: async () => [],
       rejoining: () => options.rejoining ?? false,
       restartServer: () => options.restarts?.push("a"),
-      inPlace: { unloggedBytes: async () => 0, whyNot: () => null, plan: async () => true, cancel: () => undefined },
+      inPlace: {
+        surveyUnlogged: async () => ({ hasRelations: false, data: [], catalog: new Map() }),
+        whyNot: () => null,
+        plan: async () => true,
+        cancel: () => undefined,
+      },
       restartSchedule: { requireEmpty: () => {}, add: async () => {}, cancel: async () => {} },
       reloadServer: async () => options.isRunning ?? true,
       whyNotClonable: async () => null,

@@ -35,7 +35,7 @@ function agent(name: "a" | "b", change: Partial<typeof defaults> = {}, overrides
     askMember: async (member, command) => `${command} on ${member.name}`,
     restartServer: () => void events.push("restart"),
     inPlace: {
-      unloggedBytes: async () => 0,
+      surveyUnlogged: async () => ({ hasRelations: false, data: [], catalog: new Map() }),
       whyNot: () => whyNotInPlace,
       plan: async (waitMs) => {
         const isPlanned = name === "a" && whyNotInPlace === null && isNoteWritable;
@@ -99,7 +99,7 @@ test("an operation does not keep a node without a majority from restarting", asy
 
 test("a restart in place is withdrawn if its operation is canceled while it is being planned", async () => {
   const inPlace: CommandContext["inPlace"] = {
-    unloggedBytes: async () => 0,
+    surveyUnlogged: async () => ({ hasRelations: false, data: [], catalog: new Map() }),
     whyNot: () => null,
     plan: async () => cluster.try({ type: "cancelOperation", id: 1, requestedBy: "bob" }).ok,
     cancel: () => void events.push("withdraw"),

@@ -174,6 +174,7 @@ export class Node {
       terminateReaders: unexpected,
       holdTransactions: unexpected,
       openTransactions: unexpected,
+      describeUnlogged: unexpected,
       close: async () => undefined,
     };
     this.lease = new LeaseKeeper({
@@ -312,7 +313,7 @@ export class Node {
       stalls: () => undefined,
       switchover: new Switchover({
         ...shared,
-        postmaster: { unloggedBytes: async () => 0, hasUnloggedTables: async () => false },
+        postmaster: { unloggedFiles: async () => [] },
       }),
       walTaker: new WalTaker(shared, shared.serverMonitor, shared.cancellation),
       pledger: new Pledger(shared),

@@ -74,13 +74,15 @@ function primary(change: Partial<Facts> = {}) {
         if (ms === 0) record("resume");
         else if (events.at(-1) !== "hold") record("hold");
       },
+      describeUnlogged: async () => [],
       openTransactions: async () => (facts.open instanceof Error ? Promise.reject(facts.open) : facts.open),
     },
     postmaster: {
-      hasUnloggedTables: () => sleep(clock, facts.scanMs).then(() => facts.unloggedBytes !== null),
-      unloggedBytes: async () => {
+      unloggedFiles: async () => {
+        await sleep(clock, facts.scanMs);
+        if (facts.unloggedBytes === null) return [];
         record("measure");
-        return facts.unloggedBytes ?? 0;
+        return [{ path: "base/5/1", databaseOid: 5, bytes: facts.unloggedBytes, looksUnused: false }];
       },
     },
     hooks: {

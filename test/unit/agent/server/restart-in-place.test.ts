@@ -6,11 +6,22 @@ import type { AgentConfig } from "../../../../src/control/config/agent-config.js
 import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import type { ServerObservation } from "../../../../src/postgres/observation.js";
+import type { UnloggedFile, UnloggedRelation } from "../../../../src/postgres/server/unlogged.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { configOf, LogLines, nodeContext, votersOf } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";
 
 const shutdownLsn = "0/300";
+
+const table: UnloggedFile = { path: "base/5/1", databaseOid: 5, bytes: 8192, looksUnused: false };
+const emptyTable = { ...table, bytes: 0 };
+const sequence = { ...table, path: "base/5/2" };
+const unusedSequence = { ...sequence, looksUnused: true };
+
+/** Each scan finds the next list of files, and the last list stays. */
+function scans(...lists: UnloggedFile[][]): () => Promise<UnloggedFile[]> {
+  return async () => (lists.length > 1 ? lists.shift() : lists[0]) ?? [];
+}
 
 /** The host of primary a. Its successive agents share the state directory, and propose to the real state machine. */
 class Host {
@@ -23,7 +34,8 @@ class Host {
   /** Writes wait for this. */
   disk: Promise<void> | null = null;
   hasLeader = true;
-  unloggedBytes = async () => 0;
+  unloggedFiles = async (): Promise<UnloggedFile[]> => [];
+  relations: UnloggedRelation[] = [];
 
   constructor(names?: readonly string[]) {
     this.cluster = steadyCluster(names);
@@ -55,7 +67,8 @@ class Host {
       sendGossip: () => events.push("sendGossip"),
       store: { readFile: async () => this.note, writeFile: async (_name, text) => this.#write(String(text)) },
       driver: driver as unknown as RestartInPlaceOptions["driver"],
-      postmaster: { unloggedBytes: () => this.unloggedBytes(), hasUnloggedTables: async () => false },
+      postmaster: { unloggedFiles: () => this.unloggedFiles() },
+      server: { describeUnlogged: async () => this.relations },
       lease,
       record,
       serverStatus,
@@ -175,14 +188,16 @@ test("a primary that its service manager stops keeps its token only if no other 
 });
 
 for (const [what, measure, isKept] of [
-  ["are empty", async () => 0, false],
-  ["have rows", async () => 8192, true],
+  ["are empty", scans([emptyTable]), false],
+  ["are empty, and their sequence is unused", scans([emptyTable, unusedSequence]), false],
+  ["have rows", scans([table]), true],
+  ["have a sequence whose value only the shutdown writes", scans([unusedSequence], [sequence]), true],
   ["cannot be read", () => Promise.reject(new Error("I/O error")), true],
-  ["are not measured in time", () => new Promise<number>(() => {}), true],
+  ["are not measured in time", () => new Promise<UnloggedFile[]>(() => {}), true],
 ] as const) {
   test(`a stopped service ${isKept ? "is awaited for 30 s" : "is replaced"} if its unlogged tables ${what}`, async () => {
     const host = new Host();
-    host.unloggedBytes = measure;
+    host.unloggedFiles = measure;
     const { inPlace } = await host.startPrimaryAgent();
     inPlace.serverStopping();
     assert.equal(await host.clock.finish(inPlace.keepToken(host.cluster.first, shutdownLsn)), isKept);
@@ -199,7 +214,7 @@ for (const [shutdownMs, isKept] of [
 ] as const) {
   test(`a scan that finds no rows after 10 s ${isKept ? "does not cancel the restart after" : "counts during"} a shutdown of ${shutdownMs} ms`, async () => {
     const host = new Host();
-    host.unloggedBytes = () => sleep(host.clock, 10_000).then(() => 0);
+    host.unloggedFiles = () => sleep(host.clock, 10_000).then(() => []);
     const { inPlace } = await host.startPrimaryAgent();
     inPlace.serverStopping();
     await host.clock.advance(shutdownMs);
@@ -208,6 +223,43 @@ for (const [shutdownMs, isKept] of [
     assert.equal(await host.claim(), isKept);
   });
 }
+
+/** Requests a restart, and returns the wait for a silent host that the agents ask for at each of its stages. */
+async function waitsOfRestart(host: Host, failoverDelayMs = 4000): Promise<number[]> {
+  const { inPlace, lease } = await host.startAgent({ failoverDelayMs });
+  Object.assign(lease, { token: host.cluster.first, live: true });
+  await inPlace.plan(60_000, await inPlace.surveyUnlogged());
+  const planned = inPlace.waitMs();
+  inPlace.serverStopping();
+  assert.equal(await host.clock.finish(inPlace.keepToken(host.cluster.first, shutdownLsn)), true);
+  assert.equal(await host.claim(), true);
+  return [planned, inPlace.waitMs(), (await host.startAgent({ failoverDelayMs })).inPlace.waitMs()];
+}
+
+for (const [what, unloggedFiles, isOwnedSequence, waitsMs] of [
+  ["no unlogged table", scans([]), false, [7000, 7000, 7000]],
+  ["an empty table and its sequence", scans([emptyTable, sequence]), true, [7000, 7000, 7000]],
+  ["a sequence of its own", scans([emptyTable, sequence]), false, [30_000, 30_000, 30_000]],
+  ["unlogged rows", scans([table, sequence]), true, [30_000, 30_000, 30_000]],
+  ["rows that are written just before the stop", scans([emptyTable], [table]), false, [7000, 30_000, 30_000]],
+] as const) {
+  test(`a primary with ${what} may be silent for ${waitsMs[2]} ms during a requested restart`, async () => {
+    const host = new Host();
+    host.unloggedFiles = unloggedFiles;
+    host.relations = [
+      { path: table.path, name: "app.public.cache", isOwnedSequence: false },
+      { path: sequence.path, name: "app.public.ids", isOwnedSequence },
+    ];
+    assert.deepEqual(await waitsOfRestart(host), waitsMs);
+    assert.equal(host.log.has("to keep its unlogged tables (app.public."), waitsMs[0] === 30_000);
+  });
+}
+
+test("without unlogged data, a restarting primary gets the failover delay, and time enough to start", async () => {
+  const silenceMs = nodeContext.leaseMs() + 20_000;
+  assert.deepEqual(await waitsOfRestart(new Host(), 20_000), [silenceMs, silenceMs, silenceMs]);
+  assert.deepEqual(await waitsOfRestart(new Host(), 0), [7000, 7000, 7000]);
+});
 
 test("the leader is asked to wait for a requested restart until its timeout, 30 s at a time", async () => {
   const host = new Host(["a"]);
