@@ -318,8 +318,9 @@ append_peers(StringInfo json)
 	appendStringInfoChar(json, ']');
 }
 
-/* `lastStop` in src/control/config/agent-config.ts. The supervisor inherits it from the postmaster. */
+/* `lastStop` and `wasShutDown` in src/control/config/agent-config.ts. The supervisor inherits them. */
 static const char *last_stop = NULL;
+static bool was_shut_down = false;
 
 void
 agent_message_note_last_stop(void)
@@ -327,6 +328,7 @@ agent_message_note_last_stop(void)
 	bool		crc_ok;
 	ControlFileData *control = get_controlfile(DataDir, &crc_ok);
 
+	was_shut_down = control->state == DB_SHUTDOWNED || control->state == DB_SHUTDOWNED_IN_RECOVERY;
 	if (control->state == DB_SHUTDOWNED)
 		last_stop = "shutdown";
 	else if (control->minRecoveryPoint == InvalidXLogRecPtr && access(BACKUP_LABEL_FILE, F_OK) != 0)
@@ -359,6 +361,7 @@ append_server(StringInfo json)
 	json_append_flag(json, "dataChecksums", DataChecksumsEnabled());
 	json_append_text(json, "configFile", ConfigFileName);
 	json_append_text(json, "lastStop", last_stop);
+	json_append_flag(json, "wasShutDown", was_shut_down);
 	json_open(json, "workers", '{');
 	json_append_text(json, "control", pg_replica_worker_socket(WORKER_CONTROL));
 	json_append_text(json, "sql", pg_replica_worker_socket(WORKER_SQL));

@@ -82,6 +82,56 @@ const allNodesStop = (startsFirst: "primary" | "standbys"): Scenario => ({
   },
 });
 
+const powerFailure: Scenario = {
+  name: "unlogged-rows-power-failure",
+  text: "After a power failure of all nodes, the standbys do not wait for unlogged rows, which are lost already.",
+  knobs,
+  async run(script) {
+    await script.settledSet(3);
+    const [, ...standbys] = await script.trio();
+    const token = script.state.current;
+    for (const { id } of script.hosts) script.crashMachine(id, Number.POSITIVE_INFINITY);
+    for (const { id } of standbys) script.switchOn(id);
+    await script.until("a failover", () => !tokensEqual(script.state.current, token), 40_000);
+  },
+};
+
+const powerFailureAfterStop: Scenario = {
+  name: "unlogged-rows-power-failure-after-stop",
+  text: "Standbys that lose power after the primary's clean shutdown still wait for its unlogged rows.",
+  knobs,
+  async run(script) {
+    await script.settledSet(3);
+    const [primary, ...standbys] = await script.trio();
+    const token = script.state.current;
+    await stopService(script, primary);
+    await script.until("the permit", () => script.state.restartPermit);
+    for (const { id } of script.hosts) script.crashMachine(id, Number.POSITIVE_INFINITY);
+    for (const { id } of standbys) script.switchOn(id);
+    await script.sleep(60_000);
+    script.expect(tokensEqual(script.state.current, token), "no failover");
+    await expectInPlace(script, primary);
+  },
+};
+
+const primaryLostWhileStandbyRestarts: Scenario = {
+  name: "unlogged-rows-primary-lost-while-standby-restarts",
+  text: "A standby that has been restarted does not wait for a primary that another node has seen vanish.",
+  knobs,
+  async run(script) {
+    await script.settledSet(3);
+    const [primary, standby] = await script.trio();
+    const token = script.state.current;
+    await stopService(script, standby);
+    await script.until("the standby's agent to exit", () => !standby.machine.running);
+    script.crashMachine(primary.id, Number.POSITIVE_INFINITY);
+    script.switchOn(standby.id);
+    await script.until("a leader", () => script.hosts.some(({ machine }) => machine.leads));
+    await script.lead(standby.id);
+    await script.until("a failover", () => !tokensEqual(script.state.current, token), 40_000);
+  },
+};
+
 const hostLostInRestart = (hasUnloggedRows: boolean): Scenario => ({
   name: `host-lost-in-restart-${hasUnloggedRows ? "with" : "without"}-unlogged-rows`,
   text: `A host that is lost during a restart in place is ${hasUnloggedRows ? "awaited for its rows" : "replaced like any other"}.`,
@@ -151,6 +201,9 @@ export const restarts: readonly Scenario[] = [
   serviceStaysDown,
   allNodesStop("primary"),
   allNodesStop("standbys"),
+  powerFailure,
+  powerFailureAfterStop,
+  primaryLostWhileStandbyRestarts,
   hostLostInRestart(false),
   hostLostInRestart(true),
   fullVolume("space"),

@@ -109,7 +109,7 @@ export class NodeReport {
     const gossip = Object.assign(
       buildGossip(this.#viewSources()),
       { failoverDelayMs: this.#failoverDelayMs() },
-      node.inPlace.awaitsPrimary() && { awaitsPrimary: true },
+      node.inPlace.gossip(),
       node.optional.retention.read(({ lacksWal }) => lacksWal) !== false && { lacksRetainedWal: true },
       node.leader.gossip(),
       node.walBound.gossip(),

@@ -161,7 +161,8 @@ export class AgentHost extends Server<HostCluster> {
   /** A vote-only agent has the settings that the server's last agent has saved. */
   readServerFacts(): void {
     const { systemIdentifier, major } = this.branch.database;
-    const server = { ...this.config.server, systemIdentifier, versionNum: major * 10_000, lastStop: this.lastStop };
+    const { lastStop, wasShutDown } = this;
+    const server = { ...this.config.server, systemIdentifier, versionNum: major * 10_000, lastStop, wasShutDown };
     this.config = { ...this.config, server };
   }
 

@@ -121,6 +121,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   streamedInLife = -1;
   /** What pg_control said at the last start. */
   lastStop: "shutdown" | "crash" | "recovery" = "recovery";
+  wasShutDown = false;
   /** How much longer than usual the next recovery takes. */
   recoveryDelayMs = 0;
   orphans = false;
@@ -906,6 +907,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     const hasCrashed = pages.isInProduction && !(this.redoAt === this.branch.forkAt && cluster.chance(0.2));
     const wasShutDown = this.stoppedAsPrimary && this.shutdownAt !== null;
     this.lastStop = wasShutDown ? "shutdown" : hasCrashed ? "crash" : "recovery";
+    this.wasShutDown = this.shutdownAt !== null;
     pages.isPointStuck = this.lastStop === "crash";
   }
 

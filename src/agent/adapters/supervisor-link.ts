@@ -88,6 +88,7 @@ export const configSchema = v.object({
     dataChecksums: v.boolean(),
     configFile: v.string(),
     lastStop: v.exactOptional(v.picklist(["shutdown", "crash", "recovery"])),
+    wasShutDown: v.exactOptional(v.boolean()),
     workers: v.exactOptional(v.object({ control: v.string(), sql: v.string() })),
   }),
   markerKey: v.string(),

@@ -38,7 +38,7 @@ export function modeOf({ kind, standsInFor }: Pick<AgentConfig, "kind" | "stands
 
 /** The settings of a vote-only agent: the paths of secret files, but no secrets, hooks or logins. */
 export function withoutServer(config: AgentConfig): AgentConfig {
-  const { lastStop: _, ...server } = config.server;
+  const { lastStop: _, wasShutDown: __, ...server } = config.server;
   return {
     ...config,
     bootstrap: false,

@@ -6,9 +6,10 @@
 
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
+import type { Gossip } from "../../control/peers/gossip.js";
 import { startTogetherMs, wouldFailOver } from "../../control/server/restart-permit.js";
 import type { CommandBody, Outcome } from "../../control/state/entries.js";
-import { currentHolder } from "../../control/state/queries.js";
+import { currentHolder, unclaimedPermit } from "../../control/state/queries.js";
 import type { Lsn } from "../../control/types.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
@@ -141,17 +142,28 @@ export class RestartInPlace {
     return Math.min(longestSilenceMs, Math.max(shortestSilenceMs, leaseMs() + config().failoverDelayMs));
   }
 
+  /** Says whether a silent primary may have been stopped cleanly, for a leader that has not heard it since its own start. */
+  gossip(): Pick<Gossip, "awaitsPrimary" | "hasLostPrimary"> {
+    const { clock, state, selfId, gossip, leaseMs } = this.#options;
+    const holder = currentHolder(state());
+    if (holder === null || holder === selfId || state().phase.kind !== "steady") return {};
+    const heard = gossip.get(holder);
+    if (heard?.written === undefined) return this.#awaitsPrimary() ? { awaitsPrimary: true } : {};
+    const wasServing = heard.gossip.state === "running" && heard.gossip.restartWaitMs === undefined;
+    return wasServing && clock.now() - heard.receivedAtMs > leaseMs() ? { hasLostPrimary: true } : {};
+  }
+
   /**
-   * `Gossip.awaitsPrimary`. After a stop of all nodes, a standby cannot know whether the primary's unlogged tables have rows,
-   * but it has their definitions.
+   * True if this standby has just started, and the primary may have been stopped with unlogged rows. Their tables' definitions
+   * have to do, because the primary may have written the first row after this node had stopped.
    */
-  awaitsPrimary(): boolean {
-    const { clock, state, selfId, gossip, config, postmaster } = this.#options;
+  #awaitsPrimary(): boolean {
+    const { clock, state, config, postmaster } = this.#options;
     const runningMs = clock.now() - this.#startedAtMs;
     if (runningMs < firstGossipMs || runningMs > startTogetherMs || !modeOf(config()).hasServer) return false;
-    const holder = currentHolder(state());
-    if (holder === null || holder === selfId || state().phase.kind !== "steady") return false;
-    if (gossip.get(holder)?.written !== undefined) return false;
+    // If this server has crashed and the primary is gone too, a power failure has taken both, and the rows are lost already.
+    // Only a permit shows that the primary had been shut down by then.
+    if (config().server.wasShutDown === false && unclaimedPermit(state()) === null) return false;
     if (this.#mayHaveUnloggedTables === null) {
       this.#mayHaveUnloggedTables = true;
       const found = postmaster.unloggedFiles().then(

@@ -51,9 +51,11 @@ export function isSwitchoverLate(input: LeaderInput): boolean {
 export function isRestarting(input: LeaderInput): boolean {
   const heard = heardFromHolder(input);
   // After a stop of all nodes, nobody remembers the holder's own request.
-  const asks = ({ id }: Member) =>
-    input.gossip.get(id)?.gossip.awaitsPrimary === true && heardWithin(input, id, input.state.leaseMs);
-  if (heard?.written === undefined && input.state.members.some(asks)) return true;
+  const someoneSays = (flag: "awaitsPrimary" | "hasLostPrimary") =>
+    input.state.members.some(
+      ({ id }) => input.gossip.get(id)?.gossip[flag] && heardWithin(input, id, input.state.leaseMs),
+    );
+  if (heard?.written === undefined && someoneSays("awaitsPrimary") && !someoneSays("hasLostPrimary")) return true;
   return heard?.gossip.restartWaitMs !== undefined && input.now - heard.receivedAtMs < heard.gossip.restartWaitMs;
 }
 

@@ -190,8 +190,10 @@ export const coreGossipSchema = s.openObject({
   stopsFor: s.optional(v.picklist(["restart", "switchover", "reinit"])),
   /** From a primary that is restarting in place: how much longer the leader should wait for it. */
   restartWaitMs: s.optional(s.counter),
-  /** From a standby that has just started and has unlogged tables: the primary may be starting too. Absent before 0.10.0. */
+  /** From a standby that has just started and has unlogged tables: the primary may have been stopped cleanly. Absent before 0.10.0. */
   awaitsPrimary: flag,
+  /** The sender saw the primary go silent without a shutdown, which overrules `awaitsPrimary`. Absent before 0.11.0. */
+  hasLostPrimary: flag,
   scheduledRestart: s.optional(scheduledRestartSchema),
   applied: s.counter,
   lease: v.nullable(s.openObject({ token: s.token, remainingMs: finite })),

@@ -92,6 +92,7 @@ describe("supervisor: the protocol on fd 3", () => {
       dataChecksums: false,
       configFile: join(server.pgdata, "postgresql.conf"),
       lastStop: "shutdown",
+      wasShutDown: true,
     });
   });
 

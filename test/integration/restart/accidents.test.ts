@@ -41,6 +41,14 @@ async function stopAndClaim(cluster: DemoCluster): Promise<{ node: DemoNode; not
   return { node, note };
 }
 
+/** Returns a function that reads what the standbys log from then on. */
+async function startStandbys(cluster: DemoCluster, primary: string): Promise<() => Promise<string>> {
+  const standbys = names(cluster).filter((name) => name !== primary);
+  const logs = await Promise.all(standbys.map((name) => watchLog(cluster, name)));
+  for (const name of standbys) cluster.node(name).startHost();
+  return async () => (await Promise.all(logs.map((log) => log()))).join("");
+}
+
 underLoad("a restart in place loses no commit and restores standby.signal", async (cluster, load) => {
   await fillUnlogged(cluster, "a");
   const log = await watchLog(cluster, "a");
@@ -95,6 +103,15 @@ scenario(
     }
   },
 );
+
+scenario("standbys that were stopped and started first wait for the primary's unlogged rows", async (cluster) => {
+  for (const name of ["b", "c", "a"]) await cluster.node(name).stopHost();
+  const log = await startStandbys(cluster, "a");
+  await waitForText(log, /waiting for a to restart/);
+  cluster.node("a").startHost();
+  await cluster.waitForHealthy(deadlineMs);
+  assert.equal(await unloggedRows(cluster, "a"), 1000);
+});
 
 scenario("a switchover asks about unlogged rows, and a rolling restart switches over without them", async (cluster) => {
   const question = /\.public\.scratch\n.*which empties all unlogged tables.*--yes/s;
@@ -212,4 +229,14 @@ scenario("a server that starts outside recovery after a failover is stopped and 
   await cluster.waitForHealthy(deadlineMs);
   await waitForText(log, /rewound from/);
   assert.deepEqual([...(await expectIdentical(cluster, "kept"))], [1]);
+});
+
+scenario("after a power failure, the standbys do not wait for the primary's unlogged rows", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const standbys = names(cluster).filter((name) => name !== primary);
+  await fillUnlogged(cluster, primary);
+  for (const name of [...standbys, primary]) await cluster.node(name).killHost();
+  const log = await startStandbys(cluster, primary);
+  await cluster.waitForPrimary(standbys);
+  assert.doesNotMatch(await log(), /waiting for \w+ to restart/);
 });

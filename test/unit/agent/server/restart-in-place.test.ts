@@ -41,7 +41,7 @@ class Host {
     this.cluster = steadyCluster(names);
   }
 
-  async startAgent(settings: Partial<AgentConfig> = {}) {
+  async startAgent(settings: Partial<AgentConfig> = {}, selfId = nodeContext.selfId) {
     const { cluster, events } = this;
     const lease = { token: null as Token | null, live: false };
     const record = {
@@ -59,6 +59,7 @@ class Host {
     };
     const inPlace = new RestartInPlace({
       ...nodeContext,
+      selfId,
       clock: this.clock,
       log: this.log.logger,
       config: () => configOf(settings),
@@ -260,6 +261,26 @@ test("without unlogged data, a restarting primary gets the failover delay, and t
   assert.deepEqual(await waitsOfRestart(new Host(), 20_000), [silenceMs, silenceMs, silenceMs]);
   assert.deepEqual(await waitsOfRestart(new Host(), 0), [7000, 7000, 7000]);
 });
+
+for (const [what, server, hasPermit, files, awaits] of [
+  ["was shut down", { wasShutDown: true }, false, [emptyTable], true],
+  ["has no unlogged table", { wasShutDown: true }, false, [], false],
+  ["has crashed", { wasShutDown: false }, false, [emptyTable], false],
+  ["has crashed after the primary's shutdown", { wasShutDown: false }, true, [emptyTable], true],
+  ["runs the library of 0.10.0", {}, false, [emptyTable], true],
+] as const) {
+  test(`a standby that ${what} ${awaits ? "awaits" : "does not await"} a primary that it has not heard`, async () => {
+    const host = new Host();
+    host.unloggedFiles = scans([...files]);
+    if (hasPermit) host.cluster.apply({ type: "permitRestart", token: host.cluster.first, shutdownLsn });
+    const { inPlace } = await host.startAgent({ server: { ...configOf().server, ...server } }, 2);
+    await host.clock.advance(1000);
+    // The first gossip begins the search for tables.
+    inPlace.gossip();
+    await host.clock.advance(1000);
+    assert.deepEqual(inPlace.gossip(), awaits ? { awaitsPrimary: true } : {});
+  });
+}
 
 test("the leader is asked to wait for a requested restart until its timeout, 30 s at a time", async () => {
   const host = new Host(["a"]);

@@ -74,6 +74,17 @@ test("the leader waits for a restarting primary only as long as it was asked to"
   assert.equal(decide(stoppedCluster(), reported, 21_000)?.reason, "lease-expired");
 });
 
+test("the leader waits for a primary that a standby awaits, unless another node has seen it vanish", () => {
+  const input = leaderInput(steadyCluster().state, { ...silent, selfId: 2 });
+  const begins = (other: Partial<Gossip>) => {
+    const heard = (id: number, said: Partial<Gossip>) =>
+      [id, { receivedAtMs: input.now, gossip: gossip(id, said) }] as const;
+    const action = decideLeader({ ...input, gossip: new Map([heard(2, { awaitsPrimary: true }), heard(3, other)]) });
+    return action.type === "propose" && action.command.type === "begin";
+  };
+  assert.deepEqual([begins({}), begins({ hasLostPrimary: true })], [false, true]);
+});
+
 test("a paused primary that returns as a standby is promoted again", () => {
   const cluster = stoppedCluster();
   cluster.apply({ type: "pause", paused: true });
