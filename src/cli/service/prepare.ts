@@ -25,7 +25,7 @@ import {
   voteOnlyFile,
 } from "../../postgres/prepare/index.js";
 import { readPhase } from "../../postgres/prepare/journal.js";
-import { endOrphans } from "../../postgres/prepare/orphans.js";
+import { clearDeadServer } from "../../postgres/prepare/orphans.js";
 import { readSavedNode, startConfigFile } from "../../postgres/prepare/saved-node.js";
 import { isHeld, readIntent } from "../../postgres/prepare/state.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
@@ -323,7 +323,7 @@ async function waitWhileHeld(pgdata: string, stateDir: string, warn: (text: stri
   if (isServerRunning(pgdata)) {
     throw new CliError("running", `a server is still running in "${pgdata}"`, "Stop it.", exitCodes.failed);
   }
-  await endOrphans(pgdata, warn);
+  await clearDeadServer(pgdata, warn);
   const agent = new VoteOnlyAgent({ stateDir, order: { duty: "hold" }, warn });
   await agent.finished;
   if (!isHeld(stateDir)) return;

@@ -88,6 +88,18 @@ export function serversIn(pgdata: string, among: readonly number[] = runningPids
   );
 }
 
+/**
+ * True if a process has this ID and is certainly not a server of this data directory. A server that has more capabilities than
+ * this process hides its program and its directory, but not its name.
+ */
+export function isOtherProcess(pid: number, pgdata: string): boolean {
+  const name = readKernelFile(`/proc/${pid}/comm`);
+  if (name === "") return false;
+  if (startTimeOf(pid) === null) return true;
+  if (statOrNull(`/proc/${pid}/cwd`) === null) return !isPostgres(name) && !name.startsWith("postmaster");
+  return serversIn(pgdata, [pid]).length === 0;
+}
+
 /** The processes among `pids` that have this working directory. */
 export function workingIn(path: string, pids: readonly number[]): number[] {
   const directory = statOrNull(path);

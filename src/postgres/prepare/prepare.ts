@@ -19,7 +19,7 @@ import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isUserSlot } from "../../control/retention/slot-rules.js";
 import { isUnable } from "../../control/values/unable.js";
-import { readFileIfThere, removeFileDurably } from "../../storage/durable-file.js";
+import { removeFileDurably } from "../../storage/durable-file.js";
 import { isFullDisk } from "../../storage/errors.js";
 import { leaveArchiveBeforeStart, readsUpstreamArchive } from "../config/restore-command.js";
 import { fixedEntry } from "../directory/entries.js";
@@ -40,7 +40,7 @@ import { PrepareError } from "./errors.js";
 import { isHalfClone, type PhaseName, readPhase } from "./journal.js";
 import { keepDivergedWal, pruneDivergedWal, releaseKeptWal } from "./keep-wal.js";
 import { acquireToolLock } from "./lock.js";
-import { endOrphans } from "./orphans.js";
+import { clearDeadServer } from "./orphans.js";
 import { reclone } from "./reclone.js";
 import { recoverAndMoveOut } from "./recover.js";
 import { Rejoin } from "./rejoin.js";
@@ -55,7 +55,7 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
   const stateDir = resolve(options.stateDir ?? join(pgdata, "pg_replica"));
   checkOwner(pgdata);
   checkStateDirectory(stateDir);
-  await endOrphans(pgdata, (text) => options.log("warning", text));
+  await clearDeadServer(pgdata, (text) => options.log("warning", text), options.readSetting);
   if (!isServerRunning(pgdata)) await resetBackgroundArchiving(pgdata);
   noteOwnCheckpoint(pgdata, stateDir);
   if (!isRejoinPending(stateDir)) await makeRoomToStart({ pgdata, stateDir, log: options.log });
@@ -287,22 +287,6 @@ async function waitForServerToEnd(rejoin: Rejoin): Promise<void> {
     }
     await sleep(100);
   }
-  removeMisleadingPidFile(rejoin);
-}
-
-/**
- * Removes postmaster.pid if a zombie or an unrelated process has its ID, because PostgreSQL would mistake that process
- * for a running server. In all other cases the file is kept, because PostgreSQL uses it to find leftover shared memory.
- */
-function removeMisleadingPidFile(rejoin: Rejoin): void {
-  const path = join(rejoin.pgdata, "postmaster.pid");
-  const text = readFileIfThere(path);
-  if (text === null) return;
-  const pid = Math.abs(Number.parseInt(text, 10));
-  if (Number.isInteger(pid) && pid > 0 && !existsSync(`/proc/${pid}`)) return;
-  // Remove only this file. pg_control must still show an unclean shutdown, so that recovery is not skipped.
-  rejoin.info(`removing stale postmaster.pid: process ${pid} is not a PostgreSQL server for this directory`);
-  removeFileDurably(path);
 }
 
 /** True if a rejoin was requested or interrupted. */

@@ -22,7 +22,7 @@ export interface PrepareOptions {
   readonly isEmptied?: boolean;
   /** Rate limit for a re-clone in kB/s, or 0 for none. */
   readonly maxRateKb?: number;
-  /** Returns a setting as written, or "". Called only for a re-clone, because each call starts a process. */
+  /** Returns a setting as written, or "". Called only for a re-clone or after a crash, because each call starts a process. */
   readonly readSetting?: (name: string) => Promise<string>;
   readonly log: (level: "info" | "warning", message: string) => void;
   readonly onProgress?: (step: ProgressStep, progress: Bytes) => void;

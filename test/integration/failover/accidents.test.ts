@@ -1,12 +1,14 @@
 // A failover depends on no login, free connection, catalog lock or valid configuration file.
-// A node returns although the primary has no free connection.
+// A node returns although the primary has no free connection, or its old process ID is taken.
 
 import assert from "node:assert/strict";
-import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
+import { spawn } from "node:child_process";
+import { appendFileSync, copyFileSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { account, own } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
@@ -95,6 +97,31 @@ scenario("rewinds and re-clones a node while the primary has no free connection"
     assert.doesNotMatch(await log(), /too many clients/);
   } finally {
     for (const client of clients) await client.end();
+  }
+});
+
+scenario("starts a standby after a power failure, although another program has its process ID", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const node = cluster.node(names(cluster).find((name) => name !== primary) ?? "");
+  await node.killHost();
+  const other = spawn("sleep", ["600"], { ...account, cwd: "/", stdio: "ignore" });
+  try {
+    const lockIn = (directory: string) => join(directory, `.s.PGSQL.${node.port}.lock`);
+    for (const path of [join(node.pgdata, "postmaster.pid"), lockIn(cluster.socketDirectory)])
+      writeFileSync(path, readFileSync(path, "utf8").replace(/^\d+/, String(other.pid)));
+    // postmaster.pid does not name a second socket directory.
+    const second = join(cluster.directory, "sockets-2");
+    mkdirSync(second);
+    copyFileSync(lockIn(cluster.socketDirectory), lockIn(second));
+    for (const path of [second, lockIn(second)]) own(path);
+    const setting = `unix_socket_directories = '${cluster.socketDirectory}, ${second}'\n`;
+    appendFileSync(join(node.pgdata, "postgresql.auto.conf"), setting);
+    node.startHost();
+    await cluster.waitForHealthy();
+    assert.equal(readFileSync(lockIn(second), "utf8").split("\n")[0], String(node.postmasterPid()));
+    assert.deepEqual([other.exitCode, other.signalCode], [null, null]);
+  } finally {
+    other.kill();
   }
 });
 

@@ -67,6 +67,7 @@ describe("prepare", () => {
     const result = await a.prepare();
     assert.equal(result.action, "none", result.text);
     assert.deepEqual(result.steps, []);
+    assert.ok(a.has("postmaster.pid") && existsSync(join(directory, `.s.PGSQL.${a.port}.lock`)));
   });
 
   it("gives up while the source is in recovery, changes nothing, and leaves a note for the agent", async () => {
@@ -126,6 +127,16 @@ describe("prepare", () => {
     assert.match(text, new RegExp(`terminating processes left behind by a crashed server in .* \\(pid .*\\b${pid}\\b`));
     await b.start();
     client.destroy();
+  });
+
+  it("lets a killed server start although another server has its process ID", async () => {
+    await b.killPostmaster();
+    for (const path of [join(b.pgdata, "postmaster.pid"), join(directory, `.s.PGSQL.${b.port}.lock`)])
+      writeFileSync(path, readFileSync(path, "utf8").replace(/^\d+/, String(a.postmasterPid())));
+    const { action, text } = await b.prepare();
+    assert.equal(action, "none", text);
+    await b.start();
+    assert.ok(a.isRunning());
   });
 
   it("F19: rewinds a killed primary, drops its unreplicated rows and keeps its pg_wal link", async () => {
