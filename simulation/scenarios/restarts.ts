@@ -96,6 +96,22 @@ const powerFailure: Scenario = {
   },
 };
 
+const primaryCannotStart: Scenario = {
+  name: "unlogged-rows-primary-cannot-start",
+  text: "Standbys that were stopped cleanly do not wait for a primary whose agent reports a failed start.",
+  knobs,
+  async run(script) {
+    await script.settledSet(3);
+    const [primary, ...standbys] = await script.trio();
+    for (const standby of standbys) await stopService(script, standby);
+    await script.until("the standbys' agents to exit", () => standbys.every(({ machine }) => !machine.running));
+    script.expect(primary.loseWal("removed", 0, true), "the primary to lose its checkpoint");
+    script.crashMachine(primary.id);
+    for (const { id } of standbys) script.switchOn(id);
+    await script.until("a new primary", () => script.cluster.writable, 60_000);
+  },
+};
+
 const powerFailureAfterStop: Scenario = {
   name: "unlogged-rows-power-failure-after-stop",
   text: "Standbys that lose power after the primary's clean shutdown still wait for its unlogged rows.",
@@ -203,6 +219,7 @@ export const restarts: readonly Scenario[] = [
   allNodesStop("standbys"),
   powerFailure,
   powerFailureAfterStop,
+  primaryCannotStart,
   primaryLostWhileStandbyRestarts,
   hostLostInRestart(false),
   hostLostInRestart(true),

@@ -163,7 +163,10 @@ const primaryStaysDown: Scenario = {
     await script.until("WAL that no standby has", () => standbys.every(({ written }) => written < primary.flushed));
     for (const { id } of script.hosts) script.crashMachine(id);
     cluster.dataPartition.clear();
-    await script.until("the primary's new agent", () => primary.alive && cluster.processes[primary.id]?.agent.components);
+    await script.until(
+      "the primary's new agent",
+      () => primary.alive && cluster.processes[primary.id]?.agent.components,
+    );
     primary.offUntilMs = never;
     primary.killPostmaster();
     await script.successorOf(primary);

@@ -3,6 +3,7 @@
 import type { AgentConfig } from "../control/config/agent-config.js";
 import { memberViews, primaryPosition } from "../control/diagnosis/view.js";
 import { areCommitsStalled, waitView } from "../control/diagnosis/waiting.js";
+import { canRecordChoice } from "../control/durability/rules.js";
 import { lagLimits } from "../control/failover/lag.js";
 import { mayHaveDiverged, mayHoldOwnCommits } from "../control/failover/lineage/divergence.js";
 import type { Branch } from "../control/failover/lineage/lineage.js";
@@ -11,7 +12,6 @@ import { operationsView } from "../control/operations/view.js";
 import type { Gossip, PromotionWait, ServerState, SwitchoverProgress } from "../control/peers/gossip.js";
 import { type HeardGossip, hear } from "../control/peers/heard.js";
 import { type WalSpace, walRoomBytes } from "../control/retention/wal-space.js";
-import { canRecordChoice } from "../control/durability/rules.js";
 import type { ControlState } from "../control/state/control-state.js";
 import type { ScheduledRestart } from "../control/state/planned.js";
 import { memberById, nodeName, promotionOf } from "../control/state/queries.js";

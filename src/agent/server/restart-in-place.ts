@@ -143,14 +143,22 @@ export class RestartInPlace {
   }
 
   /** Says whether a silent primary may have been stopped cleanly, for a leader that has not heard it since its own start. */
-  gossip(): Pick<Gossip, "awaitsPrimary" | "hasLostPrimary"> {
+  gossip(): Pick<Gossip, "awaitsPrimary" | "primaryCannotResume"> {
     const { clock, state, selfId, gossip, leaseMs } = this.#options;
     const holder = currentHolder(state());
-    if (holder === null || holder === selfId || state().phase.kind !== "steady") return {};
+    if (holder === null || state().phase.kind !== "steady") return {};
+    if (holder === selfId) return this.#cannotResume ? { primaryCannotResume: true } : {};
     const heard = gossip.get(holder);
     if (heard?.written === undefined) return this.#awaitsPrimary() ? { awaitsPrimary: true } : {};
     const wasServing = heard.gossip.state === "running" && heard.gossip.restartWaitMs === undefined;
-    return wasServing && clock.now() - heard.receivedAtMs > leaseMs() ? { hasLostPrimary: true } : {};
+    return wasServing && clock.now() - heard.receivedAtMs > leaseMs() ? { primaryCannotResume: true } : {};
+  }
+
+  /** Without a note, a server that is down or has crashed can only start as a standby. */
+  get #cannotResume(): boolean {
+    const { config, serverStatus, lease } = this.#options;
+    if (this.#note !== null || lease.token !== null || modeOf(config()).isBlocked) return false;
+    return serverStatus.serverGone || config().server.lastStop === "crash";
   }
 
   /**

@@ -51,11 +51,11 @@ export function isSwitchoverLate(input: LeaderInput): boolean {
 export function isRestarting(input: LeaderInput): boolean {
   const heard = heardFromHolder(input);
   // After a stop of all nodes, nobody remembers the holder's own request.
-  const someoneSays = (flag: "awaitsPrimary" | "hasLostPrimary") =>
+  const someoneSays = (flag: "awaitsPrimary" | "primaryCannotResume") =>
     input.state.members.some(
       ({ id }) => input.gossip.get(id)?.gossip[flag] && heardWithin(input, id, input.state.leaseMs),
     );
-  if (heard?.written === undefined && someoneSays("awaitsPrimary") && !someoneSays("hasLostPrimary")) return true;
+  if (heard?.written === undefined && someoneSays("awaitsPrimary") && !someoneSays("primaryCannotResume")) return true;
   return heard?.gossip.restartWaitMs !== undefined && input.now - heard.receivedAtMs < heard.gossip.restartWaitMs;
 }
 

@@ -192,8 +192,11 @@ export const coreGossipSchema = s.openObject({
   restartWaitMs: s.optional(s.counter),
   /** From a standby that has just started and has unlogged tables: the primary may have been stopped cleanly. Absent before 0.10.0. */
   awaitsPrimary: flag,
-  /** The sender saw the primary go silent without a shutdown, which overrules `awaitsPrimary`. Absent before 0.11.0. */
-  hasLostPrimary: flag,
+  /**
+   * Overrules `awaitsPrimary`. The sender saw the primary go silent without a shutdown, or is that primary and has no restart to
+   * claim. Absent before 0.11.0.
+   */
+  primaryCannotResume: flag,
   scheduledRestart: s.optional(scheduledRestartSchema),
   applied: s.counter,
   lease: v.nullable(s.openObject({ token: s.token, remainingMs: finite })),

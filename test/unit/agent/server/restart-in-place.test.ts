@@ -130,6 +130,24 @@ test("a restart is not planned if its note cannot be written within 10 s, and th
   assert.equal(host.note, "");
 });
 
+test("a primary reports that it cannot resume if its server is down or has crashed, unless it has a restart to claim", async () => {
+  const host = new Host();
+  const says = (inPlace: RestartInPlace) => inPlace.gossip().primaryCannotResume === true;
+  const cannotResume = async (settings: Partial<AgentConfig>) => says((await host.startAgent(settings)).inPlace);
+  const after = (lastStop: "shutdown" | "crash") => ({ server: { lastStop } as AgentConfig["server"] });
+  assert.equal(await cannotResume(after("shutdown")), false);
+  assert.equal(await cannotResume(after("crash")), true);
+  assert.equal(await cannotResume({ standsInFor: "start" }), true);
+  assert.equal(await cannotResume({ standsInFor: "hold" }), false);
+  await host.shutDown();
+  const claimant = await host.startVoteOnlyAgent();
+  assert.equal(says(claimant), false);
+  assert.equal(await host.clock.finish(claimant.claim(shutdownLsn, "first")), true);
+  assert.equal(says(claimant), false);
+  // The start that had claimed the permit has failed.
+  assert.equal(await cannotResume({ standsInFor: "start" }), true);
+});
+
 test("a primary keeps its token through a clean shutdown, and its next start claims the permit", async () => {
   const host = new Host();
   const { inPlace } = await host.startPrimaryAgent();

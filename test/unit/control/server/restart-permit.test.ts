@@ -82,7 +82,7 @@ test("the leader waits for a primary that a standby awaits, unless another node 
     const action = decideLeader({ ...input, gossip: new Map([heard(2, { awaitsPrimary: true }), heard(3, other)]) });
     return action.type === "propose" && action.command.type === "begin";
   };
-  assert.deepEqual([begins({}), begins({ hasLostPrimary: true })], [false, true]);
+  assert.deepEqual([begins({}), begins({ primaryCannotResume: true })], [false, true]);
 });
 
 test("a paused primary that returns as a standby is promoted again", () => {
