@@ -309,6 +309,24 @@ scenario(
   },
 );
 
+scenario("after a power failure, the standbys take over from a primary whose server cannot start", async (cluster) => {
+  const { before, primary, first, second } = await scene(cluster);
+  await checkpoint(primary);
+  await Promise.all([first, second].map((node) => node.killHost()));
+  // The standbys must fetch this WAL, because they cannot tell whether one of them has confirmed it.
+  await ask(cluster, primary.name, "CHECKPOINT");
+  await primary.killHost();
+  const file = join(primary.pgdata, "pg_hba.conf");
+  const rules = readFileSync(file);
+  appendFileSync(file, "no such rule\n");
+  const log = await watchLog(cluster, primary.name);
+  for (const node of cluster.nodes) node.startHost();
+  await nextPrimary(cluster, before, [first.name, second.name]);
+  assert.match(await log(), /could not load .*pg_hba\.conf/);
+  writeFileSync(file, rules);
+  await expectRows(cluster, "kept");
+});
+
 /**
  * Crashes the primary so that its checkpointer writes pages during crash recovery. That takes a checkpoint which pg_control
  * does not know yet, and enough WAL after it for a restartpoint.
