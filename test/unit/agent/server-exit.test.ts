@@ -19,6 +19,7 @@ async function secondsOutlived(isAwaitedAt: (seconds: number) => boolean, progre
     serverStatus: { rejoining: false },
     driver: { state: controlMachine.empty, status: () => ({ role: "follower" }) },
     lease: { token: null },
+    inPlace: { isReplacedIfSilent: false },
     leaseMs: () => 1000,
     lastCommit: {
       waitMs: 300_000,
