@@ -186,11 +186,13 @@ export class WalBoundReporter {
    * quorum guarantee, restarted standbys count only once they have it, and this server may never start again.
    */
   async #findOwnWal(election: Token): Promise<Found | null> {
-    const { state, record, volumes, postmaster } = this.#options;
+    const { state, record, lease, volumes, postmaster } = this.#options;
     const promotion = promotionOf(state(), record.promotedUnder);
     if (promotion === undefined || state().durability.inForce === null) return null;
     const { token, timeline, forkLsn, hasOpened } = promotion;
     if (timeline === null || forkLsn === null || !(hasOpened || tokensEqual(record.openedUnder, token))) return null;
+    // The agent that has run the last primary offers its WAL already (`last-commit.ts`).
+    if (tokensEqual(state().lastGranted?.token ?? null, token) && lease.mayHaveOpened(token)) return null;
     const isIntact = () =>
       compareMarkers(record.pointedAt, token) <= 0 && !this.#mayWalChange && record.rejoinUnder(token) === null;
     if (!isIntact() || volumes.whyNotPromotable() !== null) return null;
