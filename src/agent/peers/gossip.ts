@@ -63,6 +63,11 @@ export class GossipTable {
     return heard !== undefined && this.#now() - heard.receivedAtMs <= this.#leaseMs();
   }
 
+  /** Like `isAlive`, but the member must not report this node as silent either. */
+  isInTouch(id: NodeId): boolean {
+    return this.isAlive(id) && this.#heard.get(id)?.gossip.unheard?.includes(this.#selfId) !== true;
+  }
+
   /** True until this agent has been listening for a whole lease period. */
   get isNew(): boolean {
     return this.#now() - this.#listeningSinceMs < this.#leaseMs();

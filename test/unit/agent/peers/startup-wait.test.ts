@@ -33,6 +33,8 @@ test("a command waits until a new agent has caught up with the log and has heard
   const { agent, waits } = started();
   agent.readBarrier.caughtUp = true;
   assert.equal(await waits(), true, "2 was not heard of");
+  agent.gossipTable.note(2, gossip(2, { unheard: [1] }));
+  assert.equal(await waits(), true, "2 has not noticed this node's return");
   agent.gossipTable.note(2, gossip(2));
   assert.equal(await waits(), false);
   agent.readBarrier.caughtUp = false;
