@@ -16,10 +16,11 @@ export class Promises {
   readonly #rows: RowPromise;
   readonly #reach: Reach;
   readonly #cluster: Cluster;
-  /** True if the last choice of a primary was made while the operator accepted a loss. */
-  #isLossAccepted = false;
-  /** True from the choice of the only data node until it opens. Empty nodes may join in between. */
-  #wasOnlyChoice = false;
+  /**
+   * The nodes that were chosen since the last opening, either as the only data node or while the operator accepted a loss. Such a
+   * node may be promoted, and then open only after another election, when its WAL has already passed its stray pages.
+   */
+  readonly #mayBeDamaged = new Set<NodeId>();
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -57,15 +58,15 @@ export class Promises {
 
   opening(server: Server): void {
     this.commits.opening(server);
-    this.#rows.opening(server, this.#isLossAccepted || this.#wasOnlyChoice || hasOneDataNode(this.#cluster.truth));
-    this.#wasOnlyChoice = false;
+    this.#rows.opening(server, this.#mayBeDamaged.has(server.id) || hasOneDataNode(this.#cluster.truth));
+    this.#mayBeDamaged.clear();
   }
 
   /** The chosen node had its WAL up to `end`. */
   chosen({ id, branch }: Server, end: number, { by, atMs }: Command, { members, phase }: ControlState): void {
     const decider = members.findLast(({ name }) => name === by)?.id ?? 0;
-    this.#isLossAccepted = phase.kind === "recruit" && phase.allowDataLoss && this.#cluster.consents.has("data loss");
-    this.#wasOnlyChoice = hasOneDataNode({ members });
+    const isLossAccepted = phase.kind === "recruit" && phase.allowDataLoss && this.#cluster.consents.has("data loss");
+    if (isLossAccepted || hasOneDataNode({ members })) this.#mayBeDamaged.add(id);
     this.commits.decided({ id, branch, written: end }, decider, atMs);
   }
 
