@@ -42,6 +42,7 @@ export class RunningFeatures implements DrainParticipants {
   #started: readonly Started[] = [];
   /** The token under which each feature last checked for leftovers. */
   readonly #checkedUnder = new Map<AgentFeature, Token | null>();
+  readonly #members = new Map<AgentFeature, FeatureMember>();
 
   constructor(member: Options) {
     this.#member = member;
@@ -231,7 +232,9 @@ export class RunningFeatures implements DrainParticipants {
   }
 
   #memberFor(feature: AgentFeature): FeatureMember {
-    return memberFor(feature, this.#member, this.#partOf(feature).clock);
+    return this.#members.getOrInsertComputed(feature, () =>
+      memberFor(feature, this.#member, this.#partOf(feature).clock),
+    );
   }
 
   #start(feature: AgentFeature): Promise<Running> {
