@@ -70,6 +70,24 @@ const bestNodeHandsOver: Scenario = {
   },
 };
 
+const handoverToRejecting: Scenario = {
+  name: "pages-outlive-wal-beside-rejecting",
+  text: "Standbys that reject connections fetch the WAL of a primary whose pages are newer, and one of them is promoted.",
+  knobs,
+  async run(script) {
+    const [primary] = await damageBestNode(script);
+    const standbys = script.hosts.filter((host) => host !== primary);
+    await script.until("the standbys to start", () => standbys.every(({ phase }) => phase === "recovery"));
+    script.expect(
+      standbys.every(({ written }) => written < primary.written),
+      "the standbys to lack WAL",
+    );
+    for (const host of standbys) host.rejectingSinceMs = script.world.nowMs;
+    await script.successorOf(primary);
+    await expectReclone(script, primary);
+  },
+};
+
 export const bestNodeCannotHandOver: Scenario = {
   name: "pages-outlive-wal-without-handover",
   text: "If no standby can fetch the WAL of a primary whose pages are newer, the election waits for an operator.",
@@ -320,6 +338,7 @@ const refetchFromBadDisk: Scenario = {
 export const returns: readonly Scenario[] = [
   pagesOutliveWal,
   bestNodeHandsOver,
+  handoverToRejecting,
   bestNodeCannotHandOver,
   ...lostCheckpoints,
   slowRecoveryAfterPowerFailure,

@@ -116,7 +116,13 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       const damagedUpTo = request.keepsDelay ? null : await damage.damagedUpTo();
       return damagedUpTo === null ? result : { ...result, damagedUpTo };
     },
-    handedWal,
+    handedWal: {
+      write: (piece) => {
+        startupProcess.disturbed();
+        return handedWal.write(piece).finally(() => startupProcess.disturbed());
+      },
+      wake: () => handedWal.wake(),
+    },
     promote: async (deadlineMs, parentTimeline, newestTimeline = 1, onProgress) => {
       completeForkSegments(pgdata, true);
       await forgetBypassedTimelines(pgdata, parentTimeline ?? 1, () => observer.observe(true), askReplay);

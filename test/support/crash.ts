@@ -19,11 +19,13 @@ export interface Scene {
   readonly table: string;
 }
 
-export async function stopStreaming(cluster: DemoCluster): Promise<Scene> {
+/** @param beforeStop runs when every standby has the table */
+export async function stopStreaming(cluster: DemoCluster, beforeStop?: () => Promise<void>): Promise<Scene> {
   const before = await standing(cluster);
   const table = `crash_${++tables}`;
   await ask(cluster, before.primary, `CREATE TABLE ${table} (id int) WITH (autovacuum_enabled = off)`);
   await waitFor("the standbys to have the table", async () => (await standbysBehind(cluster)) === "", deadlineMs);
+  await beforeStop?.();
   const rows = await ask<{ pid: number }>(cluster, before.primary, "SELECT pid FROM pg_stat_replication");
   for (const { pid } of rows) signal(pid, "SIGSTOP");
   const standbys = names(cluster).filter((name) => name !== before.primary);

@@ -222,9 +222,8 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   /** True if the server rejects connections and has found no new WAL for a while. */
   get isReplayIdle(): boolean {
     const { nowMs, knobs } = this.cluster.world;
-    return (
-      this.rejectingSinceMs !== null && this.replayDone && nowMs - this.#activeAtMs >= Math.min(3000, knobs.leaseMs)
-    );
+    const hasReadAll = this.replayDone && this.knownEnd === null;
+    return this.rejectingSinceMs !== null && hasReadAll && nowMs - this.#activeAtMs >= Math.min(3000, knobs.leaseMs);
   }
 
   get timeline(): number {
@@ -572,6 +571,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   /** WAL was written to pg_wal behind the server's back. It is read when the startup process next polls. */
   takeWal(branch: Branch, upTo: number): void {
     if (upTo <= this.written) return;
+    this.#activeAtMs = this.cluster.world.nowMs;
     this.knownEnd ??= this.flushed;
     this.streamedEnd ??= this.flushed;
     this.branch = branch;

@@ -41,7 +41,8 @@ export function offersTo(input: Pick<LeaderInput, "state" | "gossip" | "now">, t
 }
 
 /** Returns the action of a standby that lacks offered WAL and may take it now, or null. */
-export function takingWal({ state, selfId, server, pointedAt, offered, data }: NodeInput): NodeAction | null {
+export function takingWal(input: NodeInput): NodeAction | null {
+  const { state, selfId, server, pointedAt, pledgedFor, offered, data } = input;
   const self = memberById(state, selfId);
   if (!offered || !isElectable(self)) return null;
   // A former primary takes no WAL before its data files are checked and it has restarted (see `joinPrimary`).
@@ -53,7 +54,9 @@ export function takingWal({ state, selfId, server, pointedAt, offered, data }: N
   // Require the offer's marker as well as its timeline. Two promotions can have the same timeline number, and replay
   // cannot tell their WAL apart.
   const isOnItsHistory = tokensEqual(server.markerToken, offer.token) && server.timeline === offer.timeline;
-  if (!server.reachable || server.inRecovery !== true || server.rejoining === true || !isOnItsHistory) return null;
+  if (server.inRecovery !== true || server.rejoining === true || !isOnItsHistory) return null;
+  // A server that rejects connections does not show its upstream. Its pledge proves that it has none.
+  if (!server.reachable && !(state.phase.kind === "recruit" && tokensEqual(pledgedFor, state.current))) return null;
   // A standby that streams from another standby stays connected after the crash, and could learn of the next timeline
   // while we write WAL of the old one. It must disconnect first.
   const isDetached = server.followingToken === null && server.followsUnknown !== true && !server.streaming;

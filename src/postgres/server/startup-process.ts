@@ -47,7 +47,7 @@ export class StartupProcess {
     return nowMs - this.#resting.sinceMs;
   }
 
-  /** Call this when the upstream changes, because earlier observations then no longer apply. */
+  /** Call this when the upstream changes or WAL is handed over, because earlier observations then no longer apply. */
   disturbed(): void {
     this.#resting = null;
   }

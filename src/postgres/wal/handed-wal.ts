@@ -138,9 +138,9 @@ export class HandedWal {
 
   /** Gives the segment the archive status of a streamed one. Without a status, it is at worst archived twice. */
   async #markComplete(name: string): Promise<void> {
-    const [setting] = await this.#context.access.sql.query<{ mode: string }>(
-      "SELECT current_setting('archive_mode') AS mode",
-    );
+    const { access } = this.#context;
+    if (!(await access.status()).acceptsConnections) return;
+    const [setting] = await access.sql.query<{ mode: string }>("SELECT current_setting('archive_mode') AS mode");
     const status = setting?.mode === "always" ? "ready" : "done";
     await writeFile(join(this.#pgdata, "pg_wal", "archive_status", `${name}.${status}`), "", { mode: 0o640 });
   }

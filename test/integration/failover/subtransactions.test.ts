@@ -11,6 +11,7 @@ import { asynchronous, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
+import { crashForGood, nextPrimary, stopStreaming } from "../../support/crash.js";
 import { freezeReceivers } from "../../support/freeze.js";
 import { checkpointWithSubtransactions } from "../../support/subtransactions.js";
 
@@ -85,6 +86,33 @@ scenario("a standby that rejects connections leaves a replaced primary and follo
   expectOnePromotion(before, await standing(cluster, others));
   await cluster.waitForHealthy(60_000, others);
   old.startHost();
+  await cluster.waitForHealthy(60_000);
+});
+
+scenario("standbys that reject connections fetch a crashed primary's last WAL, and one takes over", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const standbys = names(cluster).filter((name) => name !== primary);
+  await withClient(serverConfig(cluster, cluster.node(primary)), async (client) => {
+    const restartStandbys = async () => {
+      await checkpointWithSubtransactions(cluster, client, [primary, ...standbys]);
+      for (const name of standbys) {
+        await cluster.node(name).stopService();
+        const log = await watchLog(cluster, name);
+        cluster.node(name).startHost();
+        await waitFor(`${name} to stream`, async () => /started streaming WAL/.test(await log()), 30_000);
+      }
+    };
+    const scene = await stopStreaming(cluster, restartStandbys);
+    const insert = `INSERT INTO ${scene.table} VALUES (1)`;
+    for (const text of [insert, "SELECT pg_switch_wal()", insert]) await ask(cluster, primary, text);
+    const repair = await crashForGood(scene);
+    try {
+      const next = await nextPrimary(cluster, scene.before, standbys);
+      assert.deepEqual(await ask(cluster, next.primary, `TABLE ${scene.table}`), [{ id: 1 }, { id: 1 }]);
+    } finally {
+      await repair();
+    }
+  });
   await cluster.waitForHealthy(60_000);
 });
 

@@ -69,7 +69,7 @@ const unfit: Record<string, Change> = {
   "lacks the primary's marker": { server: { markerToken: null } },
   "is on another timeline": { server: { timeline: 3 } },
   "is rejoining": { server: { rejoining: true } },
-  "rejects connections": { server: { reachable: false } },
+  "rejects connections and has not pledged": { server: { reachable: false } },
   "follows an upstream that is not recorded": {
     pointedAt: null,
     server: { followingToken: null, followsUnknown: true },
@@ -78,6 +78,12 @@ const unfit: Record<string, Change> = {
 for (const [what, change] of Object.entries(unfit)) {
   test(`a standby that ${what} fetches no WAL`, () => assert.equal(act(recruiting(), change), "pledge"));
 }
+
+test("a standby that rejects connections fetches WAL once it has pledged", () => {
+  const cluster = recruiting();
+  const change = { server: { reachable: false, followingToken: null }, pledgedFor: cluster.state.current };
+  assert.equal(act(cluster, change), "takeWal from 0/200");
+});
 
 test("a standby that cannot be promoted fetches no WAL", () => {
   const cluster = recruiting();
