@@ -1,5 +1,5 @@
 // Runs one test file in a process of its own, and reads its results.
-import { execFileSync, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, mkdirSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join, resolve } from "node:path";
@@ -8,7 +8,10 @@ import type { Cost } from "./costs.js";
 import { type Result, resultPrefix } from "./reporter.js";
 import { withSourceLines } from "./source-lines.js";
 
-/** Several times the slowest file. It turns a hang into a failure that has a name. */
+/**
+ * How long a file may run without ending a test. This turns a hang into a failure that has a name. The whole file has no
+ * limit, because its time depends on the machine and on what runs beside it.
+ */
 const limitsMs = { foreground: 15 * 60_000, background: 80 * 60_000 };
 const reporter = new URL("./reporter.js", import.meta.url).href;
 const loader = fileURLToPath(new URL("./load.js", import.meta.url));
@@ -60,14 +63,29 @@ export interface RunOptions {
   readonly isRepeat?: boolean;
   /** Run and report only the tests whose names match this regular expression. */
   readonly namePattern?: string | undefined;
+  readonly limitMs?: number;
 }
 
-export async function runFile(
-  program: string,
-  logFile: string,
-  { pgConfig, isBackground = false, isRepeat = false, namePattern }: RunOptions = {},
-): Promise<FileRun> {
-  const limitMs = limitsMs[isBackground ? "background" : "foreground"];
+const isResult = (line: string): boolean => line.startsWith(resultPrefix);
+
+/** Kills the child once its log has had no new result for `limitMs`. */
+function killWhenStuck(child: ChildProcess, logFile: string, limitMs: number): void {
+  let results = 0;
+  const limit = setTimeout(() => child.kill("SIGKILL"), limitMs);
+  const watch = setInterval(() => {
+    const count = readFileSync(logFile, "utf8").split("\n").filter(isResult).length;
+    if (count > results) limit.refresh();
+    results = count;
+  }, limitMs / 20);
+  child.once("exit", () => {
+    clearTimeout(limit);
+    clearInterval(watch);
+  });
+}
+
+export async function runFile(program: string, logFile: string, options: RunOptions = {}): Promise<FileRun> {
+  const { pgConfig, isBackground = false, isRepeat = false, namePattern } = options;
+  const { limitMs = limitsMs[isBackground ? "background" : "foreground"] } = options;
   cpuCounter ??= compileCpuCounter();
   const startedMs = performance.now();
   // The first variable would make each of thousands of Node.js processes load all root certificates.
@@ -92,22 +110,20 @@ export async function runFile(
     env,
     detached: isBackground,
     stdio: ["ignore", log, log],
-    timeout: limitMs,
-    killSignal: "SIGKILL",
   });
+  killWhenStuck(child, logFile, limitMs);
   if (isBackground) lowerSessionPriority(child.pid);
   closeSync(log);
   const [code, signal] = await once(child, "exit");
   const seconds = (performance.now() - startedMs) / 1000;
   const lines = readFileSync(logFile, "utf8").split("\n");
-  const isResult = (line: string) => line.startsWith(resultPrefix);
   const results = lines
     .filter(isResult)
     .map((line) => JSON.parse(line.slice(resultPrefix.length)) as Result)
     .map((result) => (result.status === "failed" ? { ...result, detail: withSourceLines(result.detail) } : result));
   const summary = namePattern === undefined ? /^# tests [1-9]/ : /^# tests \d/;
   const fail = (detail: string) => results.push({ test: "the file", status: "failed", seconds, detail });
-  if (child.killed) fail(`it did not end within ${limitMs / 60_000} minutes`);
+  if (child.killed) fail(`no test ended for ${limitMs / 60_000} minutes`);
   else if (code !== 0 && results.every(({ status }) => status !== "failed")) fail(`it exited with ${code ?? signal}`);
   else if (!lines.some((line) => summary.test(line))) fail("it ran no test, or exited before the last one");
   const [, cpu = 0, remark] = lines.findLast((line) => line.startsWith("#cpu "))?.split(" ") ?? [];

@@ -9,10 +9,10 @@ import { runFile } from "../../runner/run-file.js";
 const directory = mkdtempSync(join(tmpdir(), "pgr-"));
 after(() => rmSync(directory, { recursive: true }));
 
-function runWhole(body: string, isRepeat = false, namePattern?: string) {
+function runWhole(body: string, isRepeat = false, namePattern?: string, limitMs?: number) {
   const program = join(directory, "test.mjs");
   writeFileSync(program, `import { after, before, describe, test } from "node:test";\n${body}`);
-  return runFile(program, join(directory, "log"), { isRepeat, namePattern });
+  return runFile(program, join(directory, "log"), { isRepeat, namePattern, ...(limitMs && { limitMs }) });
 }
 
 const run = async (body: string) => (await runWhole(body)).results;
@@ -69,6 +69,14 @@ for (const [what, body] of Object.entries({
     assert((await run(body)).some(({ status }) => status === "failed"));
   });
 }
+
+test("a file is killed when no test ends any more, however long it has run and whatever it prints", async () => {
+  const body = `for (let i = 0; i < 60; i++) test("a", () => new Promise((resolve) => setTimeout(resolve, 200)));
+    test("b", () => new Promise(() => setInterval(console.log, 100, "waiting")));`;
+  const { results } = await runWhole(body, false, undefined, 10_000);
+  assert.equal(results.filter(({ status }) => status === "passed").length, 60);
+  assert.match(results.at(-1)?.detail ?? "", /^no test ended for/);
+});
 
 test("a failure shows the condition and the end of a server's log, even of a deleted one", async () => {
   const harness = new URL("../../harness/", import.meta.url);
