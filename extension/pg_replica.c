@@ -114,24 +114,26 @@ disabled_by_environment(void)
 
 /* ---- startup checks ---- */
 
+/* The first line of the lifecycle record is the node's duty. The files of releases up to 0.10.0 exist only while it has one. */
 static void
-refuse_if_file_exists(const char *directory, const char *name)
+refuse_if_unprepared(const char *name)
 {
-	char	   *path = psprintf("%s/%s", directory, name);
+	char	   *path = psprintf("%s/%s", pg_replica_state_directory(), name);
+	size_t		length;
+	char	   *text = pg_replica_read_file(path, &length);
 
-	if (access(path, F_OK) == 0)
+	if (text == NULL && errno != ENOENT && errno != ENOTDIR)
+		ereport(FATAL,
+				(errcode_for_file_access(),
+				 errmsg("pg_replica: could not read file \"%s\": %m", path),
+				 errhint("The server's user must be able to read the directory pg_replica.state_dir.")));
+	if (text != NULL && strncmp(text, "run\n", 4) != 0 && strncmp(text, "restart\n", 8) != 0)
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("pg_replica: this server must rejoin its cluster before it can start"),
 				 errdetail("File \"%s\" records a pending or interrupted rejoin.", path),
 				 errhint("Run \"pg_replica prepare -D %s\" before each start, as a systemd ExecStartPre or in the "
 						 "container's entry point.", DataDir)));
-	if (errno != ENOENT && errno != ENOTDIR)
-		ereport(FATAL,
-				(errcode_for_file_access(),
-				 errmsg("pg_replica: could not stat file \"%s\": %m", path),
-				 errhint("The server's user must be able to read the directory pg_replica.state_dir.")));
-	pfree(path);
 }
 
 static bool
@@ -550,9 +552,10 @@ _PG_init(void)
 		return;
 
 	check_configuration();
-	refuse_if_file_exists(pg_replica_state_directory(), "rejoin.json");
-	refuse_if_file_exists(pg_replica_state_directory(), "rejoin.phase");
-	refuse_if_file_exists(pg_replica_state_directory(), "rejoin.hold");
+	refuse_if_unprepared("lifecycle");
+	refuse_if_unprepared("rejoin.json");
+	refuse_if_unprepared("rejoin.phase");
+	refuse_if_unprepared("rejoin.hold");
 	ignore_recovery_targets();
 	agent_message_note_last_stop();
 	as_primary = pg_replica_consume_start_ticket();

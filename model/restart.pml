@@ -34,7 +34,7 @@ mtype = { absent, primary, stopped, unbooted, down, restored, prepared, claiming
 typedef Disk {
   byte lsn;
   bool isClean;         /* pg_control shows a clean shutdown as a primary */
-  bool hasNote;         /* restart.json has this shutdown, and is not marked as claimed */
+  bool hasNote;         /* the note has this shutdown, and is not marked as claimed */
   byte leaseBoot;       /* promotedIn: the machine, or NONE */
   byte ticket           /* the machine that it was written on, or NONE */
 }

@@ -11,13 +11,17 @@ import { promiseProblems, simulationProblems } from "./simulation-layers.mjs";
 const rules = {
   raft: { folders: [], outside: false },
   control: { folders: ["raft"], outside: false },
-  storage: { folders: ["raft", "control"], outside: true },
+  lifecycle: { folders: ["raft", "control"], outside: false },
+  storage: { folders: ["raft", "control", "lifecycle"], outside: true },
   transport: { folders: ["raft", "control", "storage"], outside: true },
-  postgres: { folders: ["control", "storage"], outside: true },
+  postgres: { folders: ["control", "lifecycle", "storage"], outside: true },
   http: { folders: ["control", "raft", "transport"], outside: true },
   page: { folders: ["http", "control"], outside: true },
-  agent: { folders: ["raft", "control", "storage", "transport", "postgres", "http"], outside: true },
-  cli: { folders: ["raft", "control", "storage", "transport", "postgres", "http", "agent"], outside: true },
+  agent: { folders: ["raft", "control", "lifecycle", "storage", "transport", "postgres", "http"], outside: true },
+  cli: {
+    folders: ["raft", "control", "lifecycle", "storage", "transport", "postgres", "http", "agent"],
+    outside: true,
+  },
 };
 
 /** Packages that do no I/O and use neither clocks nor randomness. Every layer may import them. */
@@ -69,8 +73,7 @@ const pureImports = new Set([
   ...["ConninfoError", "describeConninfo", "isCertifiableHost", "isCertifiableName"],
   ...["LoginError", "expandHosts", "serverName", "upstreamFile", "upstreamDsn", "upstreamProblem"],
   ...["describeFiles", "isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],
-  ...["adoptionFile", "holdFile", "restartNoteFile"],
-  ...["damagedSourceFile", "damageAcceptedFile", "checkFeatureGossip"],
+  ...["adoptionFile", "damageAcceptedFile", "checkFeatureGossip"],
 ]);
 const ambientIo =
   /\b(?:set(?:Timeout|Interval|Immediate)|Date\.now|new Date\(\)|Math\.random|AbortSignal\.timeout|(?:fetch|import)\(|(?:process|performance|crypto|console)\.(?!js")\w+)/g;
@@ -84,7 +87,7 @@ function bypasses(file, text) {
     const path = relative(root, resolve(root, dirname(file), target)).replace(/\.js$/, ".ts");
     if (purePackages.has(target)) continue;
     if (!target.startsWith(".") || isAdapter(path)) found.push(target);
-    else if (!/^(agent|control|raft)\//.test(asCore(path))) {
+    else if (!/^(agent|control|lifecycle|raft)\//.test(asCore(path))) {
       found.push(
         ...clause
           .replace(/\btype \w+/g, "")

@@ -52,6 +52,7 @@ import {
   powerFailureWithStandbyDown,
 } from "./lag.js";
 import { failoverAfterRenewal, lateConfirmation, leaderChangeBeforeGrant } from "./leases.js";
+import { lifecycles } from "./lifecycle.js";
 import { modes } from "./modes.js";
 import {
   candidateRemovedDuringOperation,
@@ -134,6 +135,7 @@ export const scenarios: readonly Scenario[] = [
   ...walHandovers,
   ...walLosses,
   ...returns,
+  ...lifecycles,
   ...sickNodes,
   ...addresses,
   undialedLeader,

@@ -7,10 +7,10 @@ export const interruptedReinit: Scenario = {
     const [, standby] = await script.pair();
     await script.sleep(script.leaseMs);
     // The agent dies between writing the order and stopping the server.
-    const { requestRejoin } = standby;
-    standby.requestRejoin = (intent) => {
-      standby.requestRejoin = requestRejoin;
-      standby.requestRejoin(intent);
+    const { rejoinOrdered } = standby;
+    standby.rejoinOrdered = (intent) => {
+      standby.rejoinOrdered = rejoinOrdered;
+      standby.rejoinOrdered(intent);
       script.crashAgent(standby.id);
     };
     script.agent(standby.id).command("reinit", { node: standby.config.nodeId });

@@ -135,7 +135,7 @@ const handoverBetweenStarts: Scenario = {
     let mayExit = false;
     void stayBetweenStarts(
       node,
-      () => false,
+      () => ({ kind: "standby" }),
       () => undefined,
     ).then(() => {
       mayExit = true;

@@ -4,7 +4,6 @@ import { encodeState } from "../../src/control/consensus/codec.js";
 import { leaseTimings, longestLeaseMs } from "../../src/control/failover/lease.js";
 import { memberById } from "../../src/control/state/queries.js";
 import { newerToken, type Token } from "../../src/control/values/token.js";
-import { holdFile } from "../../src/postgres/start-orders.js";
 import type { NodeId, RaftNode } from "../../src/raft/types.js";
 import type { AppMessage } from "../../src/transport/types.js";
 import { checkExitNotice, checkPledgeIsDurable, checkRelease } from "../checks/cluster/agents.js";
@@ -176,8 +175,8 @@ export class AgentLayer implements Layer, AgentRunner {
     const host = this.#host(node.id);
     this.cluster.processes[node.id] = undefined;
     if (scope === "machine") host.crashHost();
-    else if (process?.isBlocked && host.isHeld) host.blockedAgentEnded(process.hasExited && process.hasTicket);
-    else if (host.awaitsRejoinAgent) host.rejoinAgentEnded();
+    else if (process?.isAsked) host.answered(process.verdict);
+    else if (host.awaitsRejoinAgent) host.answered(null);
     else maybeCrashMachine(this.cluster, node.id);
   }
 
@@ -342,7 +341,7 @@ export class AgentLayer implements Layer, AgentRunner {
       { phase, stall, timeline, written, flushed, replayed, markerToken, lease, conninfo, rejoin, listOnDisk },
       { ...host.nodeState, slots: [...host.slots], usesSlot: host.primarySlotName, files: host.files?.describe() },
       { hole: host.hole, receivedPastHole: host.receivedPastHole },
-      { hold: host.stateFiles.get(holdFile), swap: host.staged.swap, stagedEnd: host.staged.copy?.end },
+      { hold: host.lifecycle.hold, swap: host.staged.swap, stagedEnd: host.staged.copy?.end },
       state,
     ];
     return details.map((line) => JSON.stringify(line)).join("\n  ");

@@ -279,7 +279,7 @@ export const agent: readonly Mutant[] = [
       "5",
       "The order of an interrupted reinit stays until the next start.",
       "src/agent/agent.js",
-      { "store.withdrawRejoin()": "false" },
+      { "lifecycle.order !== undefined": "false" },
     ),
   ),
 ];

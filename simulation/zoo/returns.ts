@@ -22,8 +22,11 @@ export const returns: readonly Mutant[] = [
       "reclone-is-skipped",
       rows,
       "A node that was never promoted again keeps its data in spite of a re-clone.",
-      "src/postgres/start-orders.js",
-      { 'method === "rebuild" ? null :': 'method === "rebuild" ? Infinity :' },
+      "src/lifecycle/repair.js",
+      {
+        'if (order.method === "rebuild")':
+          'if (order.method === "rebuild") return { type: "keep", kept: "unchanged" }; if (false)',
+      },
     ),
   ),
   exposedBy(

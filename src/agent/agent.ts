@@ -7,6 +7,8 @@ import type { ControlState } from "../control/state/control-state.js";
 import { currentHolder } from "../control/state/queries.js";
 import type { Token } from "../control/values/token.js";
 import type { NodeView } from "../control/view/node-view.js";
+import { type Lifecycle, withdrawn, without } from "../lifecycle/record.js";
+import type { Question, Verdict } from "../lifecycle/verdict.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import { type CommandTarget, dispatch } from "./api/dispatch.js";
 import { Components, type Owner, type PersistedState } from "./components.js";
@@ -25,6 +27,7 @@ import { Logger } from "./runtime/logger.js";
 import { modeOf, type VoteOnlyPurpose, withoutServer } from "./runtime/mode.js";
 import { HistoryNotes } from "./server/history-notes.js";
 import { handleServerExit } from "./server-exit.js";
+import { answerStart } from "./stand-in.js";
 import { agentVersion } from "./view.js";
 
 /** How long to wait for the previous agent, which may still be releasing the lease. */
@@ -42,6 +45,8 @@ export class Agent implements Owner {
   readonly notes: HistoryNotes;
   /** The progress that `prepare` reports to a vote-only agent. */
   rejoinPercent: number | null = null;
+  /** What a vote-only agent returns to `prepare` when it exits. */
+  verdict: Verdict | null = null;
   readonly #env: Environment;
   readonly #invitation = new Invitation();
   #config: AgentConfig;
@@ -95,10 +100,11 @@ export class Agent implements Owner {
     const ownMarker = () => this.#ownMarker();
     const identity = await establishIdentity({ env, config, log: this.log, ownMarker, invitation: this.#invitation });
     if (this.hasServer) await this.changed.resume(env.store, () => env.postmaster.runId());
-    const past = await this.#readPersistedState(identity);
+    const lifecycle = await env.store.readLifecycle();
+    const past = await this.#readPersistedState(identity, lifecycle);
     const components = new Components(this, env, past);
-    await components.inPlace.load();
-    await components.startBlocker.load();
+    await components.inPlace.load(lifecycle);
+    components.startBlocker.load(lifecycle);
     await components.staging.load();
     await components.optional.applier.run((applier) => applier.load());
     await components.volumes.load();
@@ -133,18 +139,18 @@ export class Agent implements Owner {
     }
   }
 
-  async #readPersistedState(identity: Identity): Promise<PersistedState> {
+  async #readPersistedState(identity: Identity, lifecycle: Lifecycle): Promise<PersistedState> {
     const { store } = this.#env;
     const { votesOnly, isBlocked } = modeOf(this.#config);
-    // The note is meant for the agent that starts with the server, or that decides whether it may start.
-    const note = !votesOnly || isBlocked ? store.readRejoinNote() : null;
+    // The outcome is meant for the agent that starts with the server, or that decides whether it may start.
+    const note = !votesOnly || isBlocked ? (lifecycle.outcome ?? null) : null;
     const nodeState = applyRejoinOutcome(await store.readNodeState(), note);
     if (note !== null) {
       await store.writeNodeState(nodeState);
-      store.forgetRejoinNote();
+      await store.updateLifecycle((record) => without(record, "outcome"));
     }
     // The previous agent ended before it could stop the server. Otherwise the next start would act on an outdated order.
-    if (!votesOnly && store.withdrawRejoin()) {
+    if (!votesOnly && lifecycle.order !== undefined && (await store.updateLifecycle(withdrawn)).order === undefined) {
       this.log.warning("canceled a rejoin that had not begun. If it was a reinit, run that command again");
     }
     const rejoinGivenUp = note?.ending === "given-up" ? note.token : "";
@@ -204,10 +210,6 @@ export class Agent implements Owner {
   filesMayHaveChanged(): void {
     this.#env.endpoints?.reloadCredentials();
     this.#components?.reloaded();
-  }
-
-  get isMissed(): boolean {
-    return this.#components?.isMissed(0) ?? false;
   }
 
   /** Called when a clean shutdown begins. The agent keeps running until the server has exited, to release the lease. */
@@ -326,8 +328,25 @@ export class Agent implements Owner {
     offer.answer(true);
   }
 
+  /**
+   * Finds the answer that `prepare` is waiting for. A rejoin needs only the vote, and a blocked agent begins by itself.
+   * @param onBusy see `answerStart`
+   */
+  async answer(question: Question, onBusy: () => void): Promise<void> {
+    if (question.duty !== "start" || this.#components === null) return;
+    this.conclude(await answerStart(this.#components, question, { randomUuid: this.#env.randomUuid, onBusy }));
+  }
+
+  /** Only the first verdict counts. */
+  conclude(verdict: Verdict): void {
+    if (this.verdict !== null) return;
+    this.verdict = verdict;
+    if (modeOf(this.#config).isBlocked) void this.#endVoteOnly();
+    else this.terminate();
+  }
+
   /** Exits after a hold or a rejoin, as soon as it is this node's turn. */
-  async endVoteOnly(): Promise<void> {
+  async #endVoteOnly(): Promise<void> {
     if (this.#components === null) return;
     const { clock, driver, selfId, gossip, context, transport, gossipTable, latency } = this.#components;
     this.#stopping = true;
@@ -343,7 +362,7 @@ export class Agent implements Owner {
   terminate(): void {
     if (this.isStopping && this.#phase !== "lingering") return;
     if (modeOf(this.#config).isRejoining && this.#components !== null) {
-      void this.endVoteOnly();
+      void this.#endVoteOnly();
       return;
     }
     if (modeOf(this.#config).hasData || !this.#surrendersVote()) {

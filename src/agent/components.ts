@@ -9,6 +9,7 @@ import { isMissed } from "../control/membership/missed.js";
 import type { HeardGossip } from "../control/peers/heard.js";
 import type { ControlState } from "../control/state/control-state.js";
 import type { CommandBody, Outcome } from "../control/state/entries.js";
+import type { Verdict } from "../lifecycle/verdict.js";
 import type { LocalServer } from "../postgres/types.js";
 import { createRaftNode } from "../raft/index.js";
 import type { Millis, NodeId } from "../raft/types.js";
@@ -101,7 +102,8 @@ export interface Owner extends AgentHandle {
   /** True once the server or the agent is shutting down. */
   readonly isStopping: boolean;
   readonly isEnding: boolean;
-  endVoteOnly(): Promise<void>;
+  /** Returns the verdict to `prepare`, and exits. */
+  conclude(verdict: Verdict): void;
   fail(problem: string, cause: unknown): void;
   /** Another cluster with the same data has replaced this one. */
   superseded(why: string): void;
@@ -446,7 +448,7 @@ export class Components {
     });
     this.startBlocker = new StartBlocker(
       withServer(env, { ...context, store, readBarrier, inPlace, record, serverStatus, reconciler }),
-      () => agent.terminate(),
+      (verdict) => agent.conclude(verdict),
     );
     const { staging, startBlocker } = this;
     this.tasks = new NodeTasks({ clock, log, state, runStepTask: env.runStepTask, staging });
@@ -632,8 +634,7 @@ export class Components {
   }
 
   async #serveHold(): Promise<void> {
-    await this.blockedAgent.run();
-    await this.#agent.endVoteOnly();
+    this.#agent.conclude(await this.blockedAgent.run());
   }
 
   /** True if the other nodes have no majority without this one, whose server exited at `sinceMs`. */

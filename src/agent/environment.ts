@@ -11,9 +11,9 @@ import type { Finding } from "../control/values/findings.js";
 import type { Lsn } from "../control/values/lsn.js";
 import type { Token } from "../control/values/token.js";
 import type { NodeView } from "../control/view/node-view.js";
+import type { Lifecycle, UpdateLifecycle } from "../lifecycle/record.js";
 import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
-import type { RejoinNote } from "../postgres/prepare/index.js";
 import type { UnloggedFile } from "../postgres/server/unlogged.js";
 import type { ArchiveRequest, ArchiveState } from "../postgres/standby-cluster/types.js";
 import type { LocalServer, RestartProbes } from "../postgres/types.js";
@@ -137,10 +137,8 @@ export interface StateStore {
   openLog(): Promise<RaftStorage>;
   readNodeState(): Promise<NodeState>;
   writeNodeState(state: NodeState): Promise<void>;
-  readRejoinNote(): RejoinNote | null;
-  forgetRejoinNote(): void;
-  /** Cancels a rejoin that was ordered but has not begun. Returns true if there was one. */
-  withdrawRejoin(): boolean;
+  readLifecycle(): Promise<Lifecycle>;
+  readonly updateLifecycle: UpdateLifecycle;
   /** Resolves with null if the file does not exist. */
   readFile(name: string): Promise<string | null>;
   writeFile(name: string, text: string): Promise<void>;
@@ -226,8 +224,6 @@ export interface DataDirectory {
   cleanShutdownLsn(): Promise<Lsn | null>;
   /** See `findLostCheckpoint`. */
   findLostCheckpoint(): Promise<Lsn | null>;
-  /** Lets the server start again; with `asPrimary`, once outside recovery. */
-  release(asPrimary: boolean): Promise<void>;
 }
 
 export interface NodeFacts {

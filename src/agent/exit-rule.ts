@@ -2,6 +2,7 @@
  * When an agent whose server is down may exit, whether it has outlived that server or votes between two attempts to start it.
  * It also yields to a signal, and to the next agent, which can continue all of its work.
  */
+import type { Verdict } from "../lifecycle/verdict.js";
 import type { LastCommit } from "./failover/last-commit.js";
 import { type Clock, sleep } from "./runtime/clock.js";
 
@@ -26,14 +27,15 @@ export function mayExit({ clock, lastCommit }: Node, { sinceMs, isVoteNeeded, de
 }
 
 /**
- * Resolves when the server's start can be retried.
- * @param onBusy called repeatedly while the agent should not be stopped for that
+ * Resolves with the first verdict that lets this agent exit.
+ * @param onBusy called repeatedly while the agent should not be stopped for another attempt
  */
-export async function stayBetweenStarts(node: Node, isVoteNeeded: () => boolean, onBusy: () => void): Promise<void> {
+export async function stayBetweenStarts(node: Node, judge: () => Verdict | null, onBusy: () => void): Promise<Verdict> {
   const { clock } = node;
-  const stay = { sinceMs: clock.now(), delaysStart: true };
-  while (clock.now() - stay.sinceMs < firstGossipMs || !mayExit(node, { ...stay, isVoteNeeded: isVoteNeeded() })) {
-    if (!mayExit(node, { ...stay, isVoteNeeded: false })) onBusy();
-    await sleep(clock, pollIntervalMs);
+  const stay = { sinceMs: clock.now(), delaysStart: true, isVoteNeeded: false };
+  for (; ; await sleep(clock, pollIntervalMs)) {
+    const verdict = clock.now() - stay.sinceMs < firstGossipMs ? null : judge();
+    if (!mayExit(node, stay)) onBusy();
+    else if (verdict !== null) return verdict;
   }
 }

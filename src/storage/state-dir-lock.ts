@@ -98,6 +98,20 @@ export async function callHolder(dir: string, request: string): Promise<{ pid: n
   return { pid: holder.pid, socket };
 }
 
+/** Longer than a write to a slow disk. */
+const briefWaitMs = 60_000;
+
+/** Serializes the changes of one file between the processes of a node. @throws StorageError */
+export async function lockBriefly(dir: string, file: string): Promise<AsyncDisposable> {
+  const [path, name] = [join(dir, file), `${await lockName(dir)}.${file}`];
+  for (const deadline = performance.now() + briefWaitMs; performance.now() < deadline; await sleep(pollMs)) {
+    const server = await bind(name, path, (socket) => socket.destroy());
+    if (server !== null) return server;
+  }
+  const hint = "Check the disk, and whether an agent or prepare of this node is stopped or hung.";
+  throw new StorageError("STORAGE_IN_USE", path, "another process has not finished writing it", hint);
+}
+
 async function lockName(dir: string): Promise<string> {
   const { dev, ino } = await attempt(dir, "locking", () => stat(dir, { bigint: true }));
   return `\0pg_replica.state-dir.${dev}.${ino}`;

@@ -6,7 +6,6 @@
 import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { Command } from "../../../src/control/state/entries.js";
 import { compareTokens, newerToken, parseToken, tokensEqual } from "../../../src/control/values/token.js";
-import { holdFile } from "../../../src/postgres/start-orders.js";
 import { Violation } from "../../engine/violation.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { Copy } from "../../world/agent/staged-data.js";
@@ -77,7 +76,7 @@ export class GenerationChecks {
     const { truth, servers } = this.#cluster;
     if (truth.stop !== undefined) return `operation ${truth.stop.operation} keeps the cluster stopped`;
     for (const { id } of truth.members) {
-      if (servers[id]?.stateFiles.has(holdFile)) return `node ${id} is held`;
+      if (servers[id]?.lifecycle.hold !== undefined) return `node ${id} is held`;
       if (servers[id]?.staged.hasRemains) return `node ${id} has not removed the data that an operation left`;
     }
     return null;

@@ -1,8 +1,9 @@
 /** A planned swap of two clusters loses no write, and never leaves both writable. A rollback of the upstream costs no WAL. */
+
 import type { ControlState } from "../../../src/control/state/control-state.js";
 import { memberById } from "../../../src/control/state/queries.js";
 import { tokensEqual } from "../../../src/control/values/token.js";
-import type { RejoinIntent } from "../../../src/postgres/start-orders.js";
+import type { RejoinIntent } from "../../../src/lifecycle/order.js";
 import { Violation } from "../../engine/violation.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import type { SwapObserver } from "../../world/cluster/observer.js";

@@ -5,16 +5,18 @@ import { Agent } from "../../../src/agent/agent.js";
 import type { AgentHandle, Environment } from "../../../src/agent/environment.js";
 import { AgentError, CommandError } from "../../../src/agent/errors.js";
 import type { Args } from "../../../src/agent/requests/context.js";
-import { type VoteOnlyPurpose, withoutServer } from "../../../src/agent/runtime/mode.js";
+import { withoutServer } from "../../../src/agent/runtime/mode.js";
 import type { AgentConfig } from "../../../src/control/config/agent-config.js";
 import type { PromotionWait } from "../../../src/control/peers/gossip.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
 import { emptyControlState } from "../../../src/control/state/control-state.js";
 import type { CommandBody } from "../../../src/control/state/entries.js";
 import type { Member } from "../../../src/control/state/member.js";
+import type { Question, Verdict } from "../../../src/lifecycle/verdict.js";
 import type { TransportEvents } from "../../../src/transport/types.js";
 import { system } from "../conditions/initial-state.js";
 import { crash, halt } from "../machines/lifecycle.js";
+import { toLsn } from "../postgres/wal.js";
 import type { AgentHost } from "./host.js";
 import { Process } from "./process.js";
 
@@ -26,11 +28,9 @@ interface Launch {
 
 export class AgentProcess extends Process {
   readonly id = this.machine.id;
-  #purpose = this.host.purpose;
+  #question = this.host.question;
   /** False once a later server or `prepare` has asked for the state directory. */
   #mayBeOffered = true;
-  /** This blocked agent has let the server start outside recovery. */
-  hasTicket = false;
   hasExited = false;
   readonly #wrongSettings: Launch["wrongSettings"];
   readonly agent: Agent;
@@ -45,17 +45,31 @@ export class AgentProcess extends Process {
   constructor(host: AgentHost, { wrongSettings, environment }: Launch) {
     super(host.cluster.world, host.machine, host, host.cluster.knobs);
     this.#wrongSettings = wrongSettings;
-    if (this.#purpose !== null) this.engagedIn = host.life;
+    if (this.#question !== null) this.engagedIn = host.life;
     if (host.alive) host.readServerFacts();
     this.agent = new Agent(this.#config(), (agent) => environment(this, agent));
   }
 
   get isBlocked(): boolean {
-    return this.#purpose === "hold";
+    return this.#question?.duty === "hold";
   }
 
-  get #claims(): boolean {
-    return this.#purpose === "start" && this.host.life === this.engagedIn;
+  /** True while `prepare` waits for this process's verdict. */
+  get isAsked(): boolean {
+    return this.#question !== null && this.#question.duty !== "rejoin" && this.#question === this.host.question;
+  }
+
+  /** A process that is killed returns nothing. */
+  get verdict(): Verdict | null {
+    return this.hasExited ? this.agent.verdict : null;
+  }
+
+  /** Reads the question again, because a disk that is rolled back has another shutdown checkpoint. */
+  async #answer(): Promise<void> {
+    const [question, { shutdownAt }] = [this.#question, this.host];
+    if (question === null || !this.isAsked) return;
+    const asked = "shutdownLsn" in question ? { ...question, shutdownLsn: toLsn(shutdownAt ?? 0) } : question;
+    await this.agent.answer(asked, () => undefined);
   }
 
   get state(): ControlState {
@@ -69,8 +83,8 @@ export class AgentProcess extends Process {
   async start(): Promise<void> {
     const { world, machine, host, agent } = this;
     if (this.#wrongSettings === null) {
-      const note = agent.hasServer ? host.rejoinNote : null;
-      if (this.#claims) host.primaryStart.beforeClaim(true);
+      const note = agent.hasServer ? (host.lifecycle.outcome ?? null) : null;
+      if (this.isAsked) host.primaryStart.beforeClaim(true);
       try {
         await agent.start();
       } catch (error) {
@@ -78,7 +92,7 @@ export class AgentProcess extends Process {
         if (!isRefused || !this.#missedUpgradeWhileJoining) throw error;
         return this.#joinAgain();
       }
-      if (this.#claims) await host.primaryStart.claim(agent);
+      await this.#answer();
       const isIntact = note !== null && note.ending !== "complete" && note.unfinished === null;
       return this.require(
         !isIntact || host.nodeState.rejoin !== note.token,
@@ -117,7 +131,7 @@ export class AgentProcess extends Process {
     const { host, agent } = this;
     if (!agent.hasServer) {
       const isPrepared = host.phase !== "preparing" || host.life !== this.engagedIn || host.awaitsRejoinAgent;
-      if (this.#purpose !== null && isPrepared) this.#once("prepared", () => agent.terminate());
+      if (this.#question !== null && isPrepared) this.#once("prepared", () => agent.terminate());
     } else if (!this.hasPostmaster) {
       const { backendsGone } = host;
       this.#once("postmaster exit", () => {
@@ -125,26 +139,26 @@ export class AgentProcess extends Process {
         agent.postmasterGone();
       });
       if (backendsGone !== null) this.#once("backends exit", () => agent.backendsEnded(backendsGone));
-      if (this.#mayBeOffered && host.phase !== "down") this.#offer(host.purpose);
+      if (this.#mayBeOffered && host.phase !== "down") this.#offer(host.question);
     } else if (host.phase === "stopping") this.#once("shutdown", () => agent.serverStopping());
   }
 
-  #offer(purpose: VoteOnlyPurpose | null): void {
+  #offer(question: Question | null): void {
     const { host, agent, world } = this;
     this.#mayBeOffered = false;
     // An agent of another release declines.
-    if (purpose === null || (!world.isScripted && host.cluster.chance(0.2))) return;
+    if (question === null || (!world.isScripted && host.cluster.chance(0.2))) return;
+    const purpose = question.duty;
     this.engagedIn = host.life;
     this.later(0.2, `offer of a ${purpose}`, async () => {
       if (!(await agent.offer(purpose))) {
         this.engagedIn = -1;
         return;
       }
-      this.#purpose = purpose;
+      this.#question = question;
       world.marks.count(`survivor:${purpose}`);
-      if (!this.#claims) return;
-      host.primaryStart.beforeClaim(false);
-      await host.primaryStart.claim(agent);
+      if (this.isAsked) host.primaryStart.beforeClaim(false);
+      await this.#answer();
     });
   }
 
@@ -180,8 +194,8 @@ export class AgentProcess extends Process {
 
   #config(): AgentConfig {
     if (this.host.config.synchronous === "async") this.host.cluster.consents.add("asynchronous mode");
-    return this.#purpose !== null
-      ? { ...withoutServer(this.host.config), standsInFor: this.#purpose }
+    return this.#question !== null
+      ? { ...withoutServer(this.host.config), standsInFor: this.#question.duty }
       : { ...this.host.config, ...this.#wrongSettings };
   }
 }

@@ -1,54 +1,31 @@
 /** A modelled server, together with the files and faults of its machine that outlive an agent process. */
 
-import type { VoteOnlyPurpose } from "../../../src/agent/runtime/mode.js";
 import { type AgentConfig, witnessSettings } from "../../../src/control/config/agent-config.js";
 import { noHooks } from "../../../src/control/config/hooks.js";
-import { whyUnexpectedSource } from "../../../src/control/failover/lineage/lineage.js";
 import { exitTurnTimeoutMs } from "../../../src/control/membership/exit-turn.js";
-import { type StartStep, stepsBeforeStart } from "../../../src/control/server/before-start.js";
-import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { Member } from "../../../src/control/state/member.js";
-import type { Token } from "../../../src/control/values/token.js";
-import { formatToken, newerToken, parseToken } from "../../../src/control/values/token.js";
-import type { RejoinNote } from "../../../src/postgres/prepare/index.js";
-import { holdFile, keepsDataUpTo, type RejoinIntent, restartNoteFile } from "../../../src/postgres/start-orders.js";
-import type { NodeId } from "../../../src/raft/types.js";
+import { parseToken } from "../../../src/control/values/token.js";
+import type { RejoinIntent } from "../../../src/lifecycle/order.js";
+import { dutyOf, isRejoinPending, type Lifecycle, withoutRejoin } from "../../../src/lifecycle/record.js";
+import { afterStep, nextStep, notBegun, type StartProgress, type StartStep } from "../../../src/lifecycle/start.js";
+import { type Question, type Verdict, withVerdict } from "../../../src/lifecycle/verdict.js";
 import { emptyNodeState } from "../../../src/storage/node-state.js";
 import type { Meta } from "../../../src/storage/types.js";
 import { Violation } from "../../engine/violation.js";
-import { hostOf } from "../conditions/addresses.js";
 import type { AgentKnobs, Outage } from "../conditions/agent-knobs.js";
 import { crash } from "../machines/lifecycle.js";
-import type { SimulatedNode } from "../machines/simulated-node.js";
 import { DataPages } from "../postgres/pages.js";
-import { Server, type ServerCluster } from "../postgres/server.js";
+import { Server } from "../postgres/server.js";
 import { Retained, reserveBytes } from "../postgres/slots.js";
-import { type Branch, branchAt, commonEnd, type WalPosition } from "../postgres/wal.js";
+import { toLsn } from "../postgres/wal.js";
 import { WalFiles } from "../postgres/wal-files.js";
+import type { HostCluster } from "./host-cluster.js";
 import { PrimaryStart } from "./primary-start.js";
+import { RepairModel } from "./repair-model.js";
 import { type Copy, StagedData } from "./staged-data.js";
 
-/** How long `prepare` looks for a source before it starts the server with its old data. */
-const findSourceMs = 5000;
-/** How long a node without data waits for a primary before it copies a node of a standby cluster. */
-const anyCopyAfterMs = 30_000;
-/** How long a node without data waits for a source before `prepare` fails and runs again. */
-const sourceDeadlineMs = 60_000;
-
-export interface StepFaults {
-  /** The agent is about to take the named step. */
-  beforeStep(machine: SimulatedNode, name: string): void;
-}
-
-/** What a machine needs from its cluster. */
-export interface HostCluster extends ServerCluster {
-  readonly processes: ReadonlyArray<{ readonly host: Server; readonly state: ControlState } | undefined>;
-  readonly faults: StepFaults;
-  readonly root: Branch;
-  readonly backups: ReadonlyMap<string, WalPosition>;
-  serverAt(id: NodeId): Server | undefined;
-  crashHost(id: NodeId): void;
-}
+/** How long `prepare` lets an agent vote before it tries a failed start again. */
+const retryStartMs = 15_000;
 
 export class AgentHost extends Server<HostCluster> {
   config!: AgentConfig;
@@ -57,7 +34,7 @@ export class AgentHost extends Server<HostCluster> {
   nodeState = emptyNodeState;
   readonly stateFiles = new Map<string, string>();
   readonly primaryStart: PrimaryStart = new PrimaryStart(this);
-  rejoinNote: RejoinNote | null = null;
+  isIncomplete = false;
   primaryConninfo = "";
   /** The last role passed to `on_role_change`. */
   hookRole = "";
@@ -67,81 +44,97 @@ export class AgentHost extends Server<HostCluster> {
   update: { readonly life: number; readonly installedAtMs: number; readonly finishedAtMs: number } | null = null;
   /** The `life` in which the last rejoin ended. */
   #rejoinedIn = -1;
-  #intent: RejoinIntent | null = null;
+  #lifecycle: Lifecycle = {};
   /** The run of `prepare`, which a crash of the machine ends by changing `life`. */
-  #run: { readonly steps: Iterator<StartStep, void>; life: number; purpose: VoteOnlyPurpose | null } | null = null;
+  #run: { progress: StartProgress; step: StartStep; life: number; question: Question | null } | null = null;
 
-  /** What `prepare` needs an agent for. Each purpose has a `life` of its own. */
-  get purpose(): VoteOnlyPurpose | null {
-    return this.phase === "preparing" ? (this.#run?.purpose ?? null) : null;
+  get lifecycle(): Lifecycle {
+    return this.#lifecycle;
+  }
+
+  set lifecycle(record: Lifecycle) {
+    const { order } = record;
+    const before = this.#lifecycle.order;
+    this.#lifecycle = record;
+    if (order === before) return;
+    if (order === undefined) this.rejoin = null;
+    else this.rejoinOrdered(order);
+  }
+
+  /** What `prepare` is asking an agent. Each question has a `life` of its own. */
+  get question(): Question | null {
+    return this.phase === "preparing" ? (this.#run?.question ?? null) : null;
   }
 
   get isHeld(): boolean {
-    return this.purpose === "hold";
-  }
-
-  /** A rejoin that the blocked agent has requested goes ahead. */
-  get #mustHold(): boolean {
-    const text = this.stateFiles.get(holdFile);
-    return text !== undefined && (this.rejoin === null || this.#intent?.hold !== text);
+    return this.question?.duty === "hold";
   }
 
   protected override beforeStart(): "wait" | "primary" | "standby" {
-    const { primaryStart } = this;
-    if (this.#run?.life !== this.life) {
-      primaryStart.hasTicket = false;
-      const steps = stepsBeforeStart({
-        isEmptied: () => false,
-        isHeld: () => this.#mustHold,
-        isRejoinPending: () => this.rejoin !== null,
-        hasTicket: () => primaryStart.hasTicket,
-        hasRestartNote: () => Boolean(this.stateFiles.get(restartNoteFile)),
-      });
-      this.#run = { steps, life: this.life, purpose: null };
-    }
+    if (this.#run?.life !== this.life)
+      this.#run = { progress: notBegun, step: "locate", life: this.life, question: null };
     const run = this.#run;
-    for (let step = run.steps.next(); !step.done; step = run.steps.next()) {
-      run.purpose = this.#begin(step.value);
-      if (run.purpose === null) continue;
-      run.life = ++this.life;
-      if (run.purpose === "rejoin")
-        this.later(this.cluster.delay(this.cluster.knobs.recoveryMeanMs), "prepare", () => this.#rejoin());
-      return "wait";
+    for (; ; run.progress = afterStep(run.progress, run.step, null, this.lifecycle)) {
+      run.step = nextStep(this.lifecycle, false, run.progress);
+      if (run.step === "start") return this.#start(run.progress);
+      run.question = this.#questionOf(run.step);
+      if (run.question !== null) break;
     }
-    return primaryStart.useTicket();
+    run.life = ++this.life;
+    if (run.step === "repair") void this.#repair();
+    if (run.step === "vote") this.later(retryStartMs, "retry the start", () => this.answered(null));
+    return "wait";
   }
 
-  /** Returns null if the step is already over. */
-  #begin(step: StartStep): VoteOnlyPurpose | null {
+  /** Returns null if the step needs no agent, and is already over. */
+  #questionOf(step: StartStep): Question | null {
     switch (step) {
       case "configure":
         if (this.staged.isWhole) return null;
         throw new Violation("mixed-generations", `node ${this.id} uses data that is half swapped or disabled`);
       case "hold":
-        return "hold";
+        return { duty: "hold" };
       case "repair":
-        return this.rejoin === null ? null : "rejoin";
-      case "discardTicket":
-        this.primaryStart.hasTicket = false;
-        return null;
-      case "adopt":
-        this.primaryStart.adopt();
-        return null;
+        return isRejoinPending(this.lifecycle) || this.rejoin !== null ? { duty: "rejoin" } : null;
+      case "vote":
+        this.primaryStart.beforeVote();
+        if (this.failedStarts === 0 || !this.meta?.raftId) return null;
+        return { duty: "start", hasBackups: this.cluster.backups.size > 0, failedStarts: this.failedStarts };
       case "claim":
         // pg_ctl starts a server without running `prepare`.
-        return this.stoppedAsPrimary && this.shutdownAt !== null && !this.cluster.chance(0.05) ? "start" : null;
+        if (!this.stoppedAsPrimary || this.shutdownAt === null || this.cluster.chance(0.05)) return null;
+        return { duty: "start", shutdownLsn: toLsn(this.shutdownAt) };
       default:
         return null;
     }
   }
 
-  /** @param hasTicket the agent has exited normally, and has claimed the restart permit */
-  blockedAgentEnded(hasTicket: boolean): void {
-    this.life++;
+  #start({ permit }: StartProgress): "primary" | "standby" {
+    if (this.isIncomplete || !["run", "restart"].includes(dutyOf(this.lifecycle)))
+      throw new Violation("corrupt", `node ${this.id} starts in the middle of a rejoin or a hold`);
+    return this.primaryStart.start(permit !== null);
+  }
+
+  /** The agent of the current step has exited. Any fault, including a whole failover, can fall between that and the start. */
+  answered(verdict: Verdict | null): void {
+    const { cluster, question } = this;
+    const run = this.#run;
+    if (run === null || question === null) return;
+    if (verdict !== null) this.lifecycle = withVerdict(this.lifecycle, question.duty, verdict);
+    run.progress = afterStep(run.progress, run.step, verdict, this.lifecycle);
+    run.life = ++this.life;
     this.phase = "down";
-    if (this.#run !== null) this.#run.life = this.life;
-    this.primaryStart.hasTicket = hasTicket;
-    this.later(1 + this.cluster.delay(this.cluster.knobs.claimToStartMeanMs), "start", () => this.start());
+    if (question.duty === "rejoin") {
+      this.start();
+      return;
+    }
+    const pauseMs = run.step === "vote" ? 1 : 1 + cluster.delay(cluster.knobs.claimToStartMeanMs);
+    this.later(pauseMs, "start", () => {
+      if (verdict?.kind !== "primary" || run.step !== "claim" || !cluster.chance(0.1)) return this.start();
+      cluster.world.marks.count("crashAfterClaim");
+      cluster.crashHost(this.id);
+      this.start();
+    });
   }
 
   swapIn({ branch, end, source }: Copy): void {
@@ -154,7 +147,9 @@ export class AgentHost extends Server<HostCluster> {
     this.slots.clear();
     // The copy has the WAL since its timeline began, and has yet to archive it.
     this.retained.copyFrom(new Retained(this));
-    this.#truncate(end);
+    this.truncate(end);
+    this.lifecycle = withoutRejoin(this.lifecycle);
+    this.isIncomplete = false;
     Object.assign(this.staged, { swap: "done", isLinked: false });
   }
 
@@ -254,18 +249,17 @@ export class AgentHost extends Server<HostCluster> {
     super.continueFrom(old);
   }
 
-  requestRejoin(intent: RejoinIntent): void {
-    this.#intent = intent;
-    this.rejoin = { token: parseToken(intent.token), method: intent.method, phase: "due" };
-    // `prepare` no longer delays a start that has failed.
-    if (this.phase === "down" && this.hasLostCheckpoint) this.later(50, "start", () => this.start());
+  rejoinOrdered({ token, method }: RejoinIntent): void {
+    this.rejoin = { token: parseToken(token), method, phase: this.rejoin?.phase ?? "due" };
   }
 
   /** A restore takes this node's files. */
-  overwrite(reclone: RejoinIntent): void {
-    this.#intent = reclone;
-    this.rejoin = { token: parseToken(reclone.token), method: "rebuild", phase: "destroyed" };
-    this.#truncate(0);
+  overwrite(order: RejoinIntent): void {
+    const journal = { format: 1, kind: "rejoin", phase: "rebuild", from: null, recovered: false } as const;
+    this.lifecycle = { ...this.lifecycle, order, journal };
+    this.rejoin = { token: parseToken(order.token), method: "rebuild", phase: "destroyed" };
+    this.isIncomplete = true;
+    this.truncate(0);
   }
 
   reaches(other: Server): boolean {
@@ -273,108 +267,21 @@ export class AgentHost extends Server<HostCluster> {
     return cluster.dataLinked(other.id, id) && cluster.dataLinked(id, other.id, false);
   }
 
-  /** Models the rewind or copy of `prepare`, or `pg_replica join` on a node without data. */
-  #rejoin(sinceMs = this.cluster.world.nowMs): void {
-    const { cluster, rejoin } = this;
-    if (rejoin === null) return;
-    const isIntact = rejoin.phase === "due";
-    const primary = this.#intent?.inStandbyCluster
-      ? this.#namedSource(this.#intent)
-      : cluster.servers.find(
-          (one) =>
-            one?.phase === "primary" &&
-            this.reaches(one) &&
-            (this.#intent === null || this.#intent.systemIdentifier === one.branch.database.systemIdentifier) &&
-            cluster.admitsLogin(this.id, one.id) &&
-            (rejoin.token === null ? one.mayWrite() : whyUnexpectedSource(rejoin.token, one.markerToken) === null),
-        );
-    const needsAnySource = !isIntact && cluster.world.nowMs - sinceMs > anyCopyAfterMs;
-    const source = primary ?? (needsAnySource ? this.#standbySource(rejoin.token) : undefined);
-    if (
-      isIntact &&
-      branchAt(this.branch, this.written).timeline <= ((this.#intent && keepsDataUpTo(this.#intent)) ?? 0)
-    ) {
-      this.files?.forgetAfter(branchAt(this.branch, this.written));
-      this.#finishRejoin("unchanged");
-    } else if (source !== undefined) {
-      // pg_rewind fails on WAL that it cannot read.
-      if (isIntact && this.recoverableEnd < this.written) rejoin.method = "rebuild";
-      if (isIntact) cluster.marks[rejoin.method === "rebuild" ? "rebuildStarted" : "rewindStarted"]++;
-      if (isIntact) this.pages = this.#rewoundPages(source);
-      rejoin.phase = "destroyed";
-      this.hole = null;
-      // A copy begins with a checkpoint.
-      if (rejoin.method === "rebuild" && source.phase === "primary") source.redoAt = source.written;
-      this.#truncate(rejoin.method === "rebuild" ? 0 : Math.min(this.written, commonEnd(this.branch, source.branch)));
-      this.#copy(source);
-    } else if (isIntact && cluster.world.nowMs - sinceMs > findSourceMs) this.#finishRejoin("given-up");
-    else if (this.#mustHold && cluster.world.nowMs - sinceMs > sourceDeadlineMs) {
-      this.phase = "down";
-      this.start();
-    } else {
-      cluster.marks.rejoinWaitedForSource++;
-      this.later(250, "prepare again", () => this.#rejoin(sinceMs));
-    }
-  }
-
-  /** pg_rewind reads the WAL of a standby up to its minimum recovery point, and that of a primary to the end. */
-  #rewoundPages({ branch }: Server): DataPages {
-    const wasPrimary = this.pages.isInProduction || (this.stoppedAsPrimary && this.shutdownAt !== null);
-    return this.pages.rewound(branch, wasPrimary ? this.written : this.pages.minRecoveryAt);
-  }
-
-  /** In a standby cluster, `prepare` uses only the servers that the agent has named, and copies a standby if it must. */
-  #namedSource({ source, candidates = [], method }: RejoinIntent): Server | undefined {
-    const servers = [source, ...candidates].map(({ dsn }) => this.cluster.serverAt(hostOf(dsn)));
-    const isUsable = (one: Server, index: number) =>
-      one.phase === "primary" || (one.reachable && method === "rebuild" && index === 0);
-    return servers.find((one, index) => one !== undefined && isUsable(one, index) && this.reaches(one));
-  }
-
-  #standbySource(token: Token | null): Server | undefined {
-    const isFit = ({ standby, current }: ControlState) =>
-      standby !== undefined && newerToken(current, token) === current;
-    return this.cluster.processes.find((one) => one?.host.reachable && this.reaches(one.host) && isFit(one.state))
-      ?.host;
-  }
-
-  #copy(source: Server): void {
-    const { cluster } = this;
-    const { life, phase } = source;
-    this.later(1 + cluster.delay(cluster.knobs.copyMeanMs), "copy", () => {
-      // A copy starts with a checkpoint, so it includes the marker that made the source acceptable.
-      const hasMarker = phase !== "primary" || source.flushed >= (source.branch.markers[0]?.at ?? 0);
-      if (source.life !== life || source.phase !== phase || !this.reaches(source) || !hasMarker) return this.#rejoin();
-      const isJoin = this.rejoin?.token === null;
-      const pages = this.rejoin?.method === "rebuild" ? source.pages.cloned() : this.pages;
-      this.restore({ ...source.data(), listOnDisk: null, pages });
-      this.#truncate(source.flushed);
-      this.slots.clear();
-      this.retained.copyFrom(source.retained);
-      if (isJoin && source.markerToken !== null)
-        this.nodeState = { ...this.nodeState, pointedAt: formatToken(source.markerToken) };
-      if (isJoin && this.meta !== null)
-        this.meta = { ...this.meta, systemIdentifier: this.branch.database.systemIdentifier };
-      cluster.marks.rejoinDone++;
-      this.#finishRejoin("complete");
-    });
-  }
-
-  #truncate(end: number): void {
+  truncate(end: number): void {
     this.written = end;
     this.flushed = end;
     this.replayed = end;
   }
 
-  #finishRejoin(ending: RejoinNote["ending"]): void {
-    const intent = this.#intent;
-    this.rejoinNote = intent && { ending, token: intent.token, unfinished: intent.unfinished ?? null };
-    if (ending !== "given-up" && intent?.hold === this.stateFiles.get(holdFile)) this.stateFiles.delete(holdFile);
-    this.rejoin = null;
-    if (!this.machine.running) {
-      this.rejoinAgentEnded();
-      return;
+  async #repair(): Promise<void> {
+    const model = new RepairModel(this);
+    if (!isRejoinPending(this.lifecycle)) await model.join();
+    else if (!(await model.rejoin())) {
+      this.life++;
+      this.phase = "down";
+      return this.start();
     }
+    if (!this.machine.running) return this.answered(null);
     this.#rejoinedIn = this.life;
     this.later(exitTurnTimeoutMs + 2000, "kill the frozen agent", () =>
       crash(this.cluster.world, this.machine, "agent"),
@@ -384,10 +291,5 @@ export class AgentHost extends Server<HostCluster> {
   /** True while `prepare` has finished a rejoin and waits for its agent to exit. */
   get awaitsRejoinAgent(): boolean {
     return this.phase === "preparing" && this.#rejoinedIn === this.life;
-  }
-
-  rejoinAgentEnded(): void {
-    this.phase = "down";
-    this.start();
   }
 }

@@ -7,7 +7,8 @@ import { currentHolder, memberById } from "../../../src/control/state/queries.js
 import type { LocalServer } from "../../../src/postgres/types.js";
 import type { Entry, NodeId } from "../../../src/raft/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";
-import type { AgentHost, HostCluster, StepFaults } from "../agent/host.js";
+import type { AgentHost } from "../agent/host.js";
+import type { HostCluster, StepFaults } from "../agent/host-cluster.js";
 import { remoteIds } from "../conditions/addresses.js";
 import { Conditions } from "../conditions/conditions.js";
 import { crash } from "../machines/lifecycle.js";

@@ -4,7 +4,7 @@ import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { SyncList } from "../../../src/control/state/durability.js";
 import type { Command } from "../../../src/control/state/entries.js";
 import type { Token } from "../../../src/control/values/token.js";
-import type { RejoinIntent } from "../../../src/postgres/start-orders.js";
+import type { RejoinIntent } from "../../../src/lifecycle/order.js";
 import type { Configuration, NodeId } from "../../../src/raft/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { Server, ServerObserver } from "../postgres/server.js";

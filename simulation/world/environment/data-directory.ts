@@ -1,6 +1,5 @@
 /** What a change of generation does to a simulated machine's files. */
 import type { DataDirectory } from "../../../src/agent/environment.js";
-import { holdFile } from "../../../src/postgres/start-orders.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import { toLsn } from "../postgres/wal.js";
 
@@ -41,10 +40,5 @@ export function modelDataDirectory(process: AgentProcess): DataDirectory {
     cleanShutdownLsn: async () => (host.stoppedAsPrimary && host.shutdownAt !== null ? toLsn(host.shutdownAt) : null),
     findLostCheckpoint: () =>
       process.call(1, "read the checkpoint", () => (host.hasLostCheckpoint ? toLsn(host.redoAt) : null)),
-    release: (asPrimary) =>
-      step("lift the hold", () => {
-        process.hasTicket = asPrimary;
-        host.stateFiles.delete(holdFile);
-      }),
   };
 }

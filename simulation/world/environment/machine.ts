@@ -1,8 +1,8 @@
 /** The supervisor, the postmaster and the state directory of a simulated agent. */
 
+import { isDeepStrictEqual } from "node:util";
 import type { Environment, Postmaster, StateStore } from "../../../src/agent/environment.js";
 import { tokensEqual, ZERO_TOKEN } from "../../../src/control/values/token.js";
-import type { RejoinIntent } from "../../../src/postgres/start-orders.js";
 import { Queue } from "../../../src/storage/queue.js";
 import type { Process } from "../agent/process.js";
 import type { Cluster } from "../cluster/cluster.js";
@@ -163,27 +163,23 @@ export function modelStore(cluster: Cluster, process: Process): StateStore {
         nodeState.promotedUnder !== promotedUnder ? "promotion" : nodeState.pledge !== pledge ? "pledge" : "pointedAt";
       return write(`${what} is durable`, () => Object.assign(host, { nodeState }));
     },
-    readRejoinNote: () => host.rejoinNote,
-    forgetRejoinNote() {
-      if (process.isAlive) host.rejoinNote = null;
-    },
-    withdrawRejoin() {
-      const isDue = process.isAlive && host.rejoin?.phase === "due";
-      if (isDue) host.rejoin = null;
-      return isDue;
+    readLifecycle: async () => host.lifecycle,
+    async updateLifecycle(change) {
+      const [before, after] = [host.lifecycle, change(host.lifecycle)];
+      if (isDeepStrictEqual(before, after)) return before;
+      const order = after.order === before.order ? undefined : after.order;
+      if (order !== undefined) {
+        const isRecorded = host.nodeState.rejoin === order.token;
+        process.require(isRecorded, "not-durable", "starts a rejoin that it has not recorded");
+        cluster.observer.rejoining(host, order);
+      }
+      await write(order === undefined ? "lifecycle" : "rejoin intent", () => {
+        host.lifecycle = change(host.lifecycle);
+      });
+      return host.lifecycle;
     },
     readFile: async (name) => host.stateFiles.get(name) ?? null,
-    writeFile(name, text) {
-      if (name !== "rejoin.json") return write(name, () => host.stateFiles.set(name, text));
-      const intent = JSON.parse(text) as RejoinIntent;
-      process.require(
-        host.nodeState.rejoin === intent.token,
-        "not-durable",
-        "starts a rejoin that it has not recorded",
-      );
-      cluster.observer.rejoining(host, intent);
-      return write("rejoin intent", () => host.requestRejoin(intent));
-    },
+    writeFile: (name, text) => write(name, () => host.stateFiles.set(name, text)),
     saveVoteOnlyConfig: async () => undefined,
     probeWrite: () => write("probe", () => undefined),
     bootId: async () => String(machine.machineLife),

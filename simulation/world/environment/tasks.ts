@@ -6,7 +6,7 @@ import { finalLsn } from "../../../src/control/generation/rules.js";
 import type { Facts } from "../../../src/control/state/operations/record.js";
 import type { Restored } from "../../../src/features/restore/tasks/types.js";
 import type { Converted } from "../../../src/features/upgrade/tasks/types.js";
-import type { RejoinIntent } from "../../../src/postgres/start-orders.js";
+import type { RejoinIntent } from "../../../src/lifecycle/order.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { AgentHost } from "../agent/host.js";
 import { Branch, branchAt, toLsn } from "../postgres/wal.js";

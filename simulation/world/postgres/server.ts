@@ -28,8 +28,6 @@ import type { LostRecords, WalHole } from "./wal-loss.js";
 /** What the server's work costs on a slow volume, in writes. A checkpoint adds one for each record since the last. */
 const writes = { start: 5, promotion: 5, leastCheckpoint: 5, mostCheckpoint: 200 };
 const recordsPerReplayWrite = 4;
-/** How long `prepare` keeps an agent running after a start that has failed. */
-const failedStartPauseMs = 15_000;
 
 /** The lease in shared memory. It outlives the agent, and the postmaster while orphans remain, but not a restart. */
 export interface SharedLease {
@@ -169,6 +167,8 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   readsArchive = false;
   /** Since when the server has been rejecting connections in recovery; null if it accepts them. */
   rejectingSinceMs: number | null = null;
+  /** The starts in a row that have not changed the control file. */
+  failedStarts = 0;
   /** When the server was last repointed or received WAL. */
   #activeAtMs = 0;
   /** The sessions that wait for a renewal. Each checks the fence again when it wakes. */
@@ -786,11 +786,9 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     if (this.rejoin === null) return;
     if (this.rejoin.phase === "due") marks.rejoinInterruptedBefore++;
     else marks.rejoinInterruptedDestroyed++;
-    // An interrupted rewind is followed by a full copy.
-    if (this.rejoin.phase === "destroyed") this.rejoin.method = "rebuild";
   }
 
-  #end(gone: boolean, pauseMs = 0): void {
+  #end(gone: boolean): void {
     const { cluster } = this;
     this.#disconnect();
     for (const session of [...this.downstreams.values()]) endSession(cluster, session);
@@ -817,16 +815,16 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
       this.waiters = [];
       this.expireLease();
     }
-    this.#scheduleStart(pauseMs);
+    this.#scheduleStart();
   }
 
   /** Models the service manager. */
-  #scheduleStart(pauseMs = 0): void {
+  #scheduleStart(): void {
     const { cluster } = this;
     const meanMs = cluster.world.healed ? 20 : cluster.knobs.serverRestartMeanMs;
     // A start before the agent has read the shutdown checkpoint makes the stop count as a crash, so it is a fault too.
     const soonestMs = cluster.world.isScripted && this.shutdownAt !== null ? 100 : 1;
-    this.later(pauseMs + soonestMs + cluster.delay(meanMs), "start", () => this.start());
+    this.later(soonestMs + cluster.delay(meanMs), "start", () => this.start());
   }
 
   start(): void {
@@ -850,6 +848,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.life++;
     this.phase = "starting";
     this.#readControlFile();
+    this.failedStarts = this.hasLostCheckpoint ? this.failedStarts + 1 : 0;
     if (this.hasLostCheckpoint) {
       this.#failWithoutCheckpoint();
       return;
@@ -911,7 +910,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     pages.isPointStuck = this.lastStop === "crash";
   }
 
-  /** A standby waits for the record for ever. A primary panics, and its agent stays until the next attempt. */
+  /** A standby waits for the record for ever. A primary panics. */
   #failWithoutCheckpoint(): void {
     const { cluster } = this;
     cluster.marks.startedWithoutCheckpoint++;
@@ -919,7 +918,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.backendsGone = null;
     this.lease = { token: null, deadlineMs: 0, open: false };
     if (!this.pages.isInProduction) return;
-    this.later(1 + cluster.delay(cluster.knobs.recoveryMeanMs), "panic", () => this.#end(true, failedStartPauseMs));
+    this.later(1 + cluster.delay(cluster.knobs.recoveryMeanMs), "panic", () => this.#end(true));
   }
 
   /** No transaction is open at a shutdown checkpoint, and the initial data ends with one. */
@@ -955,6 +954,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.redoAt = this.flushed;
     this.hole = null;
     this.shutdownAt = null;
+    this.failedStarts = 0;
   }
 
   /** Takes over the running server of a replaced member. It keeps streaming under the old name. */

@@ -14,10 +14,9 @@ import { createLocalServer } from "../../postgres/local-server.js";
 import { pendingOnStandby, readPendingRestart } from "../../postgres/observe/pending-restart.js";
 import { whyNoPrimary } from "../../postgres/prepare/source.js";
 import * as postmaster from "../../postgres/server/postmaster.js";
-import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primary-start.js";
+import { cleanShutdownLsn } from "../../postgres/server/primary-start.js";
 import { readShutdownProgress } from "../../postgres/server/shutdown-progress.js";
 import { unloggedFiles } from "../../postgres/server/unlogged.js";
-import { holdFile } from "../../postgres/start-orders.js";
 import type { LocalServer, RestartProbes } from "../../postgres/types.js";
 import { walVolumeFreeBytes } from "../../postgres/volumes/wal-volume.js";
 import { LeftoverWal } from "../../postgres/wal/leftover-wal.js";
@@ -25,7 +24,6 @@ import { findLostCheckpoint } from "../../postgres/wal/lost-checkpoint.js";
 import { readUnflushedToken } from "../../postgres/wal/lost-commits.js";
 import { findReceivedWal, findWalEnd, readWal, streamWal } from "../../postgres/wal/wal-end.js";
 import { oldestWalLsn } from "../../postgres/wal/wal-files.js";
-import { removeFileDurably } from "../../storage/durable-file.js";
 import { probeWrite } from "../../storage/index.js";
 import { Queue } from "../../storage/queue.js";
 import type { OnCall } from "../../storage/state-dir-lock.js";
@@ -349,10 +347,6 @@ function localDataDirectory({ server, stateDir }: AgentConfig, runTask: RunTask)
     cleanUp: () => runTask("removeRemains", pgdata),
     cleanShutdownLsn: () => cleanShutdownLsn(pgdata),
     findLostCheckpoint: () => findLostCheckpoint(pgdata),
-    async release(asPrimary) {
-      if (asPrimary) await writeStartTicket(pgdata, stateDir);
-      removeFileDurably(join(stateDir, holdFile));
-    },
   };
 }
 

@@ -2,8 +2,8 @@
 
 import { join } from "node:path";
 import type { AgentConfig } from "../../control/config/agent-config.js";
-import { forgetRejoinNote, readRejoinNote, withdrawIntent } from "../../postgres/prepare/index.js";
 import * as storage from "../../storage/index.js";
+import { loadLifecycle, updateLifecycle } from "../../storage/lifecycle-file.js";
 import { readText } from "../../storage/limited-read.js";
 import { isNotedAsRemoved, noteRemoval } from "../../storage/removal.js";
 import type { OnCall } from "../../storage/state-dir-lock.js";
@@ -39,9 +39,8 @@ export function systemStore(config: AgentConfig, onCall?: OnCall): StateStore {
     },
     readNodeState: () => storage.readNodeState(stateDir),
     writeNodeState: (state) => storage.writeNodeState(stateDir, state),
-    readRejoinNote: () => readRejoinNote(stateDir),
-    forgetRejoinNote: () => forgetRejoinNote(stateDir),
-    withdrawRejoin: () => withdrawIntent(stateDir),
+    readLifecycle: () => loadLifecycle(stateDir),
+    updateLifecycle: (change) => updateLifecycle(stateDir, change),
     readFile: (name) =>
       readText(join(stateDir, name)).catch((error: NodeJS.ErrnoException) =>
         error.code === "ENOENT" ? null : Promise.reject(error),

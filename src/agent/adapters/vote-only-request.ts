@@ -2,20 +2,19 @@
  * How `prepare` asks an agent that has outlived its server to keep voting. The request goes to the process that has
  * locked the state directory.
  */
+
 import { readlinkSync } from "node:fs";
+import type { Verdict } from "../../lifecycle/verdict.js";
 import { readTextSync } from "../../storage/limited-read.js";
-import type { VoteOnlyPurpose } from "../runtime/mode.js";
 import { agentVersion } from "../view.js";
 
-export interface VoteOnlyRequest {
-  readonly duty: VoteOnlyPurpose;
-  /** A data directory. The agent makes one attempt to claim its restart permit, and exits. */
-  readonly claimFor?: string | undefined;
-}
-
-/** The agent sends one on each line, or closes the connection to decline. */
+/** The agent sends one on each line. One that has outlived its server closes the connection to decline. */
 export type VoteOnlyReply =
-  { readonly isTaken: true } | { readonly isBusy: true } | { readonly log: string } | { readonly exitCode: number };
+  | { readonly isTaken: true }
+  | { readonly isBusy: true }
+  | { readonly log: string }
+  | { readonly verdict: Verdict }
+  | { readonly exitCode: number };
 
 /**
  * The prefix of every request. It is equal in two processes of one release and one service. The agent of a

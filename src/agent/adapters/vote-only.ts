@@ -2,6 +2,7 @@
 
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { describeError } from "../../control/errors.js";
+import type { Question } from "../../lifecycle/verdict.js";
 import { readMeta } from "../../storage/index.js";
 import { Agent } from "../agent.js";
 import { AgentError } from "../errors.js";
@@ -10,8 +11,7 @@ import { builtInParts } from "./built-in-parts.js";
 import { noSupervisor as link } from "./no-supervisor.js";
 import { systemEnvironment } from "./system-environment.js";
 import { readVoteOnlyConfig } from "./vote-only-config.js";
-import type { VoteOnlyRequest } from "./vote-only-request.js";
-import { followPrepare, serveVoteOnly } from "./vote-only-run.js";
+import { followPrepare, reportTo } from "./vote-only-run.js";
 
 /** Errors that a retry would not fix. */
 const finalCodes: ReadonlySet<string> = new Set([
@@ -23,15 +23,15 @@ const finalCodes: ReadonlySet<string> = new Set([
 ]);
 
 /** Exits with 0 when stopped or not needed, with `refused` on a permanent error, and otherwise with 1. */
-export async function runVoteOnlyAgent(stateDir: string, order: VoteOnlyRequest, refused: number): Promise<void> {
+export async function runVoteOnlyAgent(stateDir: string, order: Question, refused: number): Promise<void> {
   try {
     const config = await memberConfig(stateDir, order.duty);
     const agent = new Agent(config, systemEnvironment(link, builtInParts, process.exit));
     followPrepare(agent, process.stdin);
     process.on("SIGTERM", () => agent.terminate());
+    const tell = reportTo(agent, (line) => process.stdout.write(line));
     await agent.start();
-    // Any output tells `prepare` that the agent is busy.
-    await serveVoteOnly(agent, order, () => process.stdout.write("\n"));
+    await agent.answer(order, () => tell({ isBusy: true }));
   } catch (error) {
     link.log("warning", `this node does not vote while its server is down: ${describeError(error)}`);
     process.exit(error instanceof AgentError && finalCodes.has(error.code) ? refused : 1);

@@ -4,7 +4,7 @@ import type { ViewWithFacts } from "../../control/diagnosis/rehearsal.js";
 import { isStranded } from "../../control/failover/quorum/set-change.js";
 import { damagedSourceFinding } from "../../control/server/last-copy.js";
 import { unchecked } from "../../control/values/findings.js";
-import { damageAcceptedFile, damagedSourceFile } from "../../postgres/start-orders.js";
+import { damageAcceptedFile } from "../../postgres/state-files.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { AttachedServer } from "../attached-server.js";
 import type { ConfigContext } from "../config/applier.js";
@@ -81,7 +81,7 @@ function commandContext(env: TargetEnvironment, context: NodeContext, node: Targ
   const { driver, lease, gossipTable, view } = node;
   const damagedSource = async () => {
     const isUndecided = node.serverStatus.rejoining && (await env.store.readFile(damageAcceptedFile)) === null;
-    return isUndecided ? env.store.readFile(damagedSourceFile) : null;
+    return isUndecided ? ((await env.store.readLifecycle()).damagedSource ?? null) : null;
   };
   return {
     clock,

@@ -15,7 +15,7 @@ import type { Lsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { formatToken, tokensEqual } from "../../control/values/token.js";
 import { ServerError } from "../../postgres/errors.js";
-import { adoptionFile } from "../../postgres/start-orders.js";
+import { adoptionFile } from "../../postgres/state-files.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";

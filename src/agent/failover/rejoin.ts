@@ -21,7 +21,7 @@ import { promotionOf } from "../../control/state/queries.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { formatToken, tokensEqual } from "../../control/values/token.js";
-import type { RejoinNote } from "../../postgres/prepare/index.js";
+import type { RejoinOutcome } from "../../lifecycle/record.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { isFullDisk } from "../../storage/index.js";
 import type { NodeState } from "../../storage/types.js";
@@ -288,18 +288,18 @@ export class Rejoiner {
  * Applies the outcome that `prepare` has noted to this node's durable state, when the next agent starts. If the rejoin
  * left the WAL unchanged, the node's position counts in a failover again, unless an earlier rejoin is still unfinished.
  */
-export function applyRejoinOutcome(state: NodeState, note: RejoinNote | null): NodeState {
+export function applyRejoinOutcome(state: NodeState, note: RejoinOutcome | null): NodeState {
   return note === null ? state : applyEnding(applySuspicion(state, note), note);
 }
 
 /** A suspicion protects the data that the node had, and ends when that has been replaced. */
-function applySuspicion(state: NodeState, { ending, damagedSource: source }: RejoinNote): NodeState {
+function applySuspicion(state: NodeState, { ending, damagedSource: source }: RejoinOutcome): NodeState {
   if (source !== undefined) return { ...state, suspicion: { cause: "pages", source } };
   const { suspicion: _, ...cleared } = state;
   return ending === "complete" ? cleared : state;
 }
 
-function applyEnding(state: NodeState, note: RejoinNote): NodeState {
+function applyEnding(state: NodeState, note: RejoinOutcome): NodeState {
   if (state.rejoin !== note.token) return state;
   const { ending, token, unfinished } = note;
   // Record the new upstream now, because the server may follow it even while it rejects connections. The position

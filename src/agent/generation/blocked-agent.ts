@@ -1,11 +1,13 @@
 /**
  * The work of a blocked agent: the vote-only agent that `prepare` runs while the server must not start (`start-blocker.ts`). It waits
- * for the outcome of the stop, settles any staged data, and exits once the server may start or a rejoin is requested.
+ * for the outcome of the stop, settles any staged data, and gives its verdict once the server may start or a rejoin is ordered.
  */
+
 import { catchUp } from "../../control/failover/catch-up.js";
 import { isOutdated } from "../../control/generation/rules.js";
 import type { Gossip } from "../../control/peers/gossip.js";
 import { currentHolder, unclaimedPermit } from "../../control/state/queries.js";
+import type { Verdict } from "../../lifecycle/verdict.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { DataDirectory } from "../environment.js";
@@ -63,8 +65,7 @@ export class BlockedAgent {
     this.#wake.abort("changed");
   }
 
-  /** Resolves when this agent should exit. */
-  async run(): Promise<void> {
+  async run(): Promise<Verdict> {
     const { clock, driver, selfId } = this.#options;
     this.#stoppedAtMs = clock.now();
     this.#tell("it is waiting for a majority to learn the outcome of a restore or upgrade");
@@ -72,7 +73,8 @@ export class BlockedAgent {
     for (;;) {
       this.#wake = new AbortController();
       try {
-        if (await this.#step()) return;
+        const verdict = await this.#step();
+        if (verdict !== null) return verdict;
         await sleep(clock, pollMs, this.#wake.signal);
       } catch (error) {
         this.#tell(describeWithHint(error), "warning");
@@ -81,10 +83,10 @@ export class BlockedAgent {
     }
   }
 
-  /** Returns true when the wait is over. */
-  async #step(): Promise<boolean> {
+  /** Returns null while the wait goes on. */
+  async #step(): Promise<Verdict | null> {
     const { state, readBarrier, staging, record, clock } = this.#options;
-    if (!readBarrier.caughtUp) return false;
+    if (!readBarrier.caughtUp) return null;
     // Nothing may be awaited between the last poll of the staged data and the decision.
     while (staging.isDecided) await staging.settle();
     const { stop, generation } = state();
@@ -92,12 +94,12 @@ export class BlockedAgent {
       this.#stoppedAtMs = clock.now();
       this.#tell(`operation ${stop.operation} has stopped the cluster`);
       await staging.cleanUp();
-      return false;
+      return null;
     }
     return isOutdated(generation?.token, record) ? this.#catchUp() : this.#release();
   }
 
-  async #catchUp(): Promise<boolean> {
+  async #catchUp(): Promise<Verdict | null> {
     const { state, gossip, selfId, config, staging, startBlocker, reconciler, serverStatus, record } = this.#options;
     await staging.expectNewData();
     this.#tell(`${outdated}, and it is waiting to rejoin from the primary`);
@@ -106,19 +108,19 @@ export class BlockedAgent {
     await startBlocker.write();
     const action = state().stop ? null : catchUp({ state: state(), gossip, selfId, node: record, mayRewind });
     if (action !== null) await reconciler.rejoinOutdated(action);
-    return serverStatus.rejoining;
+    return serverStatus.rejoining ? { kind: "rejoin" } : null;
   }
 
-  async #release(): Promise<boolean> {
+  async #release(): Promise<Verdict | null> {
     const { state, selfId, gossipTable, dataDirectory, inPlace, randomUuid } = this.#options;
     const primary = currentHolder(state());
     this.#tell("its server is about to start");
     // Wait for the primary's claim. It needs a majority, which the blocked agents would take away by exiting together.
     const isAwaited = primary !== null && primary !== selfId && gossipTable.mayLive(primary);
-    if (isAwaited && unclaimedPermit(state()) !== null && this.#claimWaitLeftMs > 0) return false;
+    if (isAwaited && unclaimedPermit(state()) !== null && this.#claimWaitLeftMs > 0) return null;
     const lsn = primary === selfId ? ((await dataDirectory?.cleanShutdownLsn()) ?? null) : null;
-    await dataDirectory?.release(await inPlace.claimAfterHold(lsn, randomUuid()));
-    return true;
+    const isClaimed = await inPlace.claimAfterHold(lsn, randomUuid());
+    return isClaimed && lsn !== null ? { kind: "primary", shutdownLsn: lsn } : { kind: "standby" };
   }
 
   get #claimWaitLeftMs(): number {

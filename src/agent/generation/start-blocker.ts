@@ -1,6 +1,6 @@
 /**
  * Stops this node's server, and keeps it from starting, while the cluster is stopped or the node's data is outdated. The
- * hold is a file, which the server refuses to start with. `prepare` then runs a blocked agent (`blocked-agent.ts`), which alone lifts it.
+ * server refuses to start with a hold in its lifecycle record. `prepare` then runs a blocked agent (`blocked-agent.ts`), whose verdict alone lifts it.
  * Enforces invariant old-generation-is-dead.
  */
 
@@ -12,7 +12,8 @@ import { currentHolder } from "../../control/state/queries.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { newerToken } from "../../control/values/token.js";
-import { holdFile } from "../../postgres/start-orders.js";
+import type { Lifecycle } from "../../lifecycle/record.js";
+import type { Verdict } from "../../lifecycle/verdict.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
@@ -26,7 +27,7 @@ import type { RestartInPlace } from "../server/restart-in-place.js";
 import type { ServerStatus } from "../server/status.js";
 
 export interface StartBlockerOptions extends NodeContext {
-  readonly store: Pick<StateStore, "readFile" | "writeFile">;
+  readonly store: Pick<StateStore, "updateLifecycle">;
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly server: Pick<LocalServer, "terminateReaders">;
   readonly inPlace: Pick<RestartInPlace, "plan">;
@@ -44,19 +45,19 @@ const readerGraceMs = 250;
 
 export class StartBlocker {
   readonly #options: StartBlockerOptions;
-  readonly #terminate: () => void;
+  readonly #conclude: (verdict: Verdict) => void;
   readonly #problems: Problems;
-  /** The content of the file; null if there is none. */
+  /** The recorded hold; null if there is none. */
   #text: string | null = null;
 
-  constructor(options: StartBlockerOptions, terminate: () => void) {
+  constructor(options: StartBlockerOptions, conclude: (verdict: Verdict) => void) {
     this.#options = options;
-    this.#terminate = terminate;
+    this.#conclude = conclude;
     this.#problems = new Problems(options.log, options.clock.now);
   }
 
-  async load(): Promise<void> {
-    this.#text = await this.#options.store.readFile(holdFile);
+  load({ hold }: Lifecycle): void {
+    this.#text = hold ?? null;
   }
 
   get isWritten(): boolean {
@@ -87,16 +88,21 @@ export class StartBlocker {
     return this.mayBeOutdated && (hasRecord || serverGone || lastMarker !== undefined);
   }
 
-  /** Call regularly, and after every change of the state. */
-  poll(): void {
-    if (this.#text !== null || this.#stop !== undefined || this.isOutdated) this.#act();
+  /** Why the server must not start, or null. */
+  get reason(): string | null {
+    return this.#stop !== undefined || this.isOutdated ? holdText(this.#options.state(), this.generation) : this.#text;
   }
 
-  /** Writes the current reason to the hold file. */
+  /** Call regularly, and after every change of the state. */
+  poll(): void {
+    if (this.reason !== null) this.#act();
+  }
+
+  /** Records the current reason as the hold. */
   async write(): Promise<void> {
     const text = holdText(this.#options.state(), this.generation);
     if (text === this.#text) return;
-    await this.#options.store.writeFile(holdFile, text);
+    await this.#options.store.updateLifecycle((record) => ({ ...record, hold: text }));
     this.#text = text;
   }
 
@@ -115,14 +121,16 @@ export class StartBlocker {
     const { isBlocked, isRejoining, votesOnly } = modeOf(config());
     const stop = this.#stop;
     if (isBlocked) return;
-    if (serverStatus.serverGone || serverStatus.leaving) {
+    if (votesOnly && !isRejoining) {
+      const hold = this.reason;
+      if (hold !== null) this.#conclude({ kind: "hold", hold });
+    } else if (serverStatus.serverGone || serverStatus.leaving) {
+      // During a rejoin, this hold takes effect if the rejoin fails.
       if (stop !== undefined || this.isOutdated) await this.write();
-      // Exit, so that `prepare` finds the hold file. During a rejoin, `prepare` finds it if the rejoin fails.
-      if (votesOnly && !isRejoining) this.#terminate();
     } else if (this.isOutdated) {
       await this.#stopServer("its data is from before the last restore or upgrade");
     } else if (stop === undefined) {
-      // The stop is over, but the hold file remains. Restart, because only a blocked agent may remove it.
+      // The stop is over, but the hold remains. Restart, because only a blocked agent may lift it.
       this.#restart("the last agent has begun to stop it");
     } else if (currentHolder(state()) === selfId || serverStatus.observation?.inRecovery === false) {
       await this.#stopPrimary(stop);
@@ -158,7 +166,7 @@ export class StartBlocker {
     this.#restart(`operation ${stop.operation} has stopped the cluster`);
   }
 
-  /** The server stops even if the file cannot be written. */
+  /** The server stops even if the hold cannot be recorded. */
   async #stopServer(why: string): Promise<void> {
     await this.write().finally(() => this.#restart(why));
   }

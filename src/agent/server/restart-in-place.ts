@@ -1,10 +1,9 @@
 /**
  * Restarts the primary under its current token (docs/internals/protocol.md section 12). The agent that sees the server
- * stop leaves a note in the state directory. That agent, or a new vote-only agent, then claims the permit. The agent
+ * stop leaves a note in the lifecycle record. That agent, or a new vote-only agent, then claims the permit. The agent
  * that starts with the server removes the note.
  */
 
-import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
 import type { Gossip } from "../../control/peers/gossip.js";
 import { startTogetherMs, wouldFailOver } from "../../control/server/restart-permit.js";
@@ -14,8 +13,8 @@ import type { Lsn } from "../../control/types.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
+import { type Lifecycle, type RestartNote, without } from "../../lifecycle/record.js";
 import type { UnloggedCatalog, UnloggedFile, UnloggedSurvey } from "../../postgres/server/unlogged.js";
-import { restartNoteFile } from "../../postgres/start-orders.js";
 import { Queue } from "../../storage/queue.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
@@ -35,30 +34,12 @@ import {
 } from "./unlogged.js";
 
 export interface RestartInPlaceOptions extends NodeContext, UnloggedSources {
-  readonly store: Pick<StateStore, "readFile" | "writeFile">;
+  readonly store: Pick<StateStore, "updateLifecycle">;
   readonly driver: Pick<RaftDriver, "refusalOf" | "status" | "campaign">;
   readonly lease: Pick<LeaseKeeper, "token" | "live">;
   readonly record: Pick<NodeRecord, "saveLeaseBoot">;
   readonly serverStatus: Pick<ServerStatus, "observation" | "serverGone" | "leaving">;
 }
-
-const noteSchema = v.pipe(
-  v.string(),
-  v.parseJson(),
-  v.object({
-    token: v.object({ term: v.number(), index: v.number() }),
-    /** The wall-clock time until which the leader is asked not to fail over. */
-    awaitedUntilMs: v.number(),
-    /** Present once the server has stopped and its agent has committed itself not to release the lease. */
-    shutdownLsn: v.exactOptional(v.string()),
-    claimed: v.exactOptional(v.boolean()),
-    /** True if the service was stopped while unlogged tables may have had rows. */
-    hasUnloggedRows: v.exactOptional(v.boolean()),
-    /** True for a requested restart in which a failover would lose no unlogged data. */
-    isUnloggedEmpty: v.exactOptional(v.boolean()),
-  }),
-);
-type Note = v.InferOutput<typeof noteSchema>;
 
 /** A search for unlogged data that has begun with the shutdown. */
 interface Scan {
@@ -87,7 +68,7 @@ const finalRefusals: ReadonlySet<string> = new Set(["stale-token", "no-permit"])
 
 export class RestartInPlace {
   readonly #options: RestartInPlaceOptions;
-  #note: Note | null = null;
+  #note: RestartNote | null = null;
   readonly #writes = new Queue();
   #scan: Scan | null = null;
   /** What was found before the planned restart. A stop of the service leaves no time for that. */
@@ -102,13 +83,11 @@ export class RestartInPlace {
   }
 
   /** Reads the previous agent's note. Call this before the first gossip. */
-  async load(): Promise<void> {
-    const { store, config } = this.#options;
-    const parsed = v.safeParse(noteSchema, await store.readFile(restartNoteFile).catch(() => null));
-    if (!parsed.success) return;
-    const { hasServer } = modeOf(config());
+  async load({ restart }: Lifecycle): Promise<void> {
+    if (restart === undefined) return;
+    const { hasServer } = modeOf(this.#options.config());
     if (hasServer) await this.#save(null);
-    if ((parsed.output.claimed === true) === hasServer) this.#note = parsed.output;
+    if ((restart.claimed === true) === hasServer) this.#note = restart;
   }
 
   /** Forgets a claimed note, because it applied only to the start of the server that has now exited. */
@@ -217,7 +196,7 @@ export class RestartInPlace {
     const note = { token: lease.token, awaitedUntilMs, ...(survey?.data.length === 0 && { isUnloggedEmpty: true }) };
     const isSaved = await withTimeout(clock, noteLimitMs, this.#save(note));
     if (isSaved === undefined) {
-      log.warning(`could not write "${restartNoteFile}" in the state directory within ${noteLimitMs / 1000} s`);
+      log.warning(`could not record the restart in the state directory within ${noteLimitMs / 1000} s`);
       this.cancel();
       return false;
     }
@@ -331,7 +310,7 @@ export class RestartInPlace {
   }
 
   /** The wait for a service that was stopped with unlogged rows. It is short, because the service may stay down. */
-  #shortWait(): Pick<Note, "hasUnloggedRows" | "awaitedUntilMs"> {
+  #shortWait(): Pick<RestartNote, "hasUnloggedRows" | "awaitedUntilMs"> {
     return { hasUnloggedRows: true, awaitedUntilMs: this.#options.clock.wallMs() + longestSilenceMs };
   }
 
@@ -374,15 +353,17 @@ export class RestartInPlace {
   }
 
   /** Writes are queued, so that the last note wins. Returns false if the write failed. */
-  #save(note: Note | null): Promise<boolean> {
+  #save(note: RestartNote | null): Promise<boolean> {
     const { store, log } = this.#options;
     this.#note = note;
     return this.#writes.run(async () => {
       try {
-        await store.writeFile(restartNoteFile, note === null ? "" : `${JSON.stringify(note)}\n`);
+        await store.updateLifecycle((record) =>
+          note === null ? without(record, "restart") : { ...record, restart: note },
+        );
         return true;
       } catch (error) {
-        log.warning(`could not write "${restartNoteFile}" in the state directory: ${describeError(error)}`);
+        log.warning(`could not record the restart in the state directory: ${describeError(error)}`);
         return false;
       }
     });

@@ -14,9 +14,9 @@ import type { Lsn } from "../../control/types.js";
 import { areKnown, type NodeFacts } from "../../control/values/node-facts.js";
 import type { Token } from "../../control/values/token.js";
 import { formatToken } from "../../control/values/token.js";
+import type { RejoinIntent } from "../../lifecycle/order.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import { isSlotOf } from "../../postgres/replication/slots.js";
-import type { RejoinIntent } from "../../postgres/start-orders.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster, StateStore } from "../environment.js";
 import type { Link } from "../link.js";
@@ -28,7 +28,7 @@ export interface ShutdownOptions extends NodeContext {
   readonly serverStatus: Pick<WritableServerStatus, "leaving" | "rejoining">;
   readonly lease: Pick<LeaseKeeper, "forget">;
   readonly link: Pick<Link, "expire">;
-  readonly store: Pick<StateStore, "writeFile">;
+  readonly store: Pick<StateStore, "updateLifecycle">;
   readonly postmaster: Pick<
     Postmaster,
     "stop" | "skipRestartDelay" | "waitForShutdownCheckpoint" | "endBackends" | "shutdownProgress"
@@ -162,7 +162,7 @@ export class Shutdown {
       systemIdentifier: state.systemIdentifier,
       ...(action.hold === undefined ? {} : { hold: action.hold, major: state.serverMajor }),
     };
-    await store.writeFile("rejoin.json", `${JSON.stringify(intent, null, 2)}\n`);
+    await store.updateLifecycle((record) => ({ ...record, order: intent }));
     this.#status.leaving = true;
     this.#status.rejoining = true;
     this.#options.postmaster.skipRestartDelay?.();

@@ -7,9 +7,8 @@ import { installJoinSecret } from "../../agent/adapters/provisioning/join-secret
 import { readNodeSettings } from "../../postgres/config/settings.js";
 import { changeSettingsFile } from "../../postgres/formats/config-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
-import { isHalfClone, readJournal } from "../../postgres/prepare/journal.js";
 import { readSavedNode, type SavedNode } from "../../postgres/prepare/saved-node.js";
-import { isHeld } from "../../postgres/prepare/state.js";
+import { isDataUnusable, isHalfClone } from "../../postgres/prepare/state.js";
 import { isMountPoint } from "../../postgres/volumes/mounts.js";
 import { removeTreeSync } from "../../storage/deletion.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
@@ -197,8 +196,7 @@ async function readmitIfRemoved(container: Container, terminal: Terminal): Promi
   const { name, stateDir } = node;
   const meta = await readMeta(stateDir);
   if (meta === null) return;
-  // Only the state directory says that such data is unusable.
-  if (readJournal(stateDir) !== null || isHeld(stateDir)) {
+  if (isDataUnusable(stateDir)) {
     const message = `node "${name}" was removed from its cluster while its data was being replaced`;
     throw new CliError("removed", message, "Start it with an empty volume.");
   }

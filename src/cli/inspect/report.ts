@@ -33,6 +33,7 @@ import { lastConfigFile } from "../../postgres/config/settings.js";
 import { readConfigTree } from "../../postgres/config/tree.js";
 import { runTool } from "../../postgres/server/tools.js";
 import { removeTreeSync } from "../../storage/deletion.js";
+import { lifecycleFile } from "../../storage/lifecycle-file.js";
 import { maxLargeFileBytes, readTextSync } from "../../storage/limited-read.js";
 import { type AgentClient, AgentExitError, findAgent, readView } from "../client/agent-client.js";
 import { showCluster, showHistory } from "../cluster-output.js";
@@ -274,14 +275,14 @@ async function machineParts({ pgdata, bindir }: Place): Promise<Part[]> {
   ]);
 }
 
-/** Lists names, sizes and times only. `meta` and the rejoin intent are text, so their contents are included. */
+/** Lists names, sizes and times only. `meta` and the lifecycle record are text, so their contents are included. */
 function stateListing({ pgdata }: Place): string {
   const directory = join(pgdata, "pg_replica");
   const rows = namesIn(directory).map((name) => {
     const { size, mtime, mode } = lstatSync(join(directory, name));
     return `${(mode & 0o7777).toString(8)} ${String(size).padStart(12)} ${mtime.toISOString()} ${name}`;
   });
-  const texts = ["meta", "rejoin.json"].filter((name) => existsSync(join(directory, name)));
+  const texts = ["meta", lifecycleFile].filter((name) => existsSync(join(directory, name)));
   const text = texts.map((name) => `\n${name}:\n${readQuietly(join(directory, name))}`);
   return [...rows, ...text, ""].join("\n");
 }

@@ -1,18 +1,11 @@
-/**
- * Decides what a node becomes. Only the cluster's last member becomes a writable server, because no other node can then be
- * promoted. Every other node is removed first, and keeps its standby.signal.
- */
-import { existsSync } from "node:fs";
-import { join } from "node:path";
 import { localSocketPath } from "../../agent/adapters/local-socket.js";
 import { findCopy } from "../../agent/adapters/location.js";
 import { activeOperation, operationName } from "../../control/operations/progress.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { electionHint, whyNoQuorum } from "../../control/view/progress.js";
 import { withParameters } from "../../postgres/client/conninfo.js";
-import { readJournal } from "../../postgres/prepare/journal.js";
+import { isDataUnusable } from "../../postgres/prepare/state.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
-import { holdFile } from "../../postgres/start-orders.js";
 import { removeFileDurably } from "../../storage/durable-file.js";
 import { lockStateDir, readMeta, readSuperseded } from "../../storage/index.js";
 import { migrateNode } from "../../storage/migration/migrate.js";
@@ -117,7 +110,7 @@ export async function requireUsableData(node: LocalNode): Promise<void> {
   const copy = await findCopy(node).catch(() => null);
   if (copy !== null) throw new CliError("not-ready", copy.problem, copy.fix);
   await migrateNode(node);
-  if (holdsServer(pgdata) && readJournal(stateDir) === null && !existsSync(join(stateDir, holdFile))) return;
+  if (holdsServer(pgdata) && !isDataUnusable(stateDir)) return;
   throw noUsableData(pgdata);
 }
 

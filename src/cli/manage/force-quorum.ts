@@ -10,6 +10,7 @@ import { forceQuorum } from "../../control/membership/force-quorum.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import { emptyControlState } from "../../control/state/control-state.js";
 import { parseToken } from "../../control/values/token.js";
+import { isRejoinPending } from "../../lifecycle/record.js";
 import { lastConfigFile, readStateDirectory } from "../../postgres/config/settings.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
 import { serversIn } from "../../postgres/os/processes.js";
@@ -27,6 +28,7 @@ import {
   readSuperseded,
   refoundStateDir,
 } from "../../storage/index.js";
+import { readLifecycle } from "../../storage/lifecycle-file.js";
 import { requireDirectory } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { cliFeatures } from "../features.js";
@@ -182,7 +184,7 @@ async function refuseSuperseded(stateDir: string): Promise<void> {
 
 function refuseHalfRejoined(stateDir: string): void {
   const staging = join(stateDir, "staging");
-  const isHalf = existsSync(join(stateDir, "rejoin.json")) || (existsSync(staging) && readdirSync(staging).length > 0);
+  const isHalf = isRejoinPending(readLifecycle(stateDir)) || (existsSync(staging) && readdirSync(staging).length > 0);
   if (!isHalf) return;
   throw new CliError(
     "half-rejoined",

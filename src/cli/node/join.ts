@@ -17,7 +17,7 @@ import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/se
 import { readControlFile } from "../../postgres/formats/control-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import type { CloneCommand } from "../../postgres/prepare/clone-command.js";
-import { isHalfClone } from "../../postgres/prepare/journal.js";
+import { isHalfClone } from "../../postgres/prepare/state.js";
 import { migrateNode } from "../../storage/migration/migrate.js";
 import { splitHostPort } from "../client/address.js";
 import { findAgent, type TargetOptions } from "../client/agent-client.js";

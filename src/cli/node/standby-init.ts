@@ -14,7 +14,7 @@ import { upstreamArchivePrefix } from "../../postgres/config/restore-command.js"
 import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { changeSettingsFile } from "../../postgres/formats/config-file.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
-import { isHalfClone } from "../../postgres/prepare/journal.js";
+import { isHalfClone } from "../../postgres/prepare/state.js";
 import { upstreamDsn, upstreamFile, upstreamProblem } from "../../postgres/standby-cluster/input.js";
 import { dropSlot, inspectServer, keepSlot } from "../../postgres/standby-cluster/remote.js";
 import { realDisk } from "../../storage/disk.js";

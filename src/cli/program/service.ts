@@ -185,15 +185,10 @@ export function addInternalCommands(program: Command): void {
       await (await import("../../agent/adapters/main.js")).runAgent(() => builtInParts);
     });
   program
-    .command("stand-in <state-directory>", { hidden: true })
+    .command("stand-in <state-directory> [question]", { hidden: true })
     .description("vote for a node while its server cannot run (started by prepare)")
-    .option("--while-missed", "exit once this node's vote is not needed, unless its server keeps failing")
-    .option("--claim-restart <pgdata>", "claim the permit to restart as the primary, and exit")
-    .option("--held", "exit once a restore or upgrade lets the server start")
-    .action(async (stateDir: string, flags: { whileMissed?: true; claimRestart?: string; held?: true }) => {
-      const { whileMissed, claimRestart, held } = flags;
+    .action(async (stateDir: string, question = '{"duty":"rejoin"}') => {
       const { runVoteOnlyAgent } = await import("../../agent/adapters/vote-only.js");
-      const purpose = held ? "hold" : whileMissed || claimRestart ? "start" : "rejoin";
-      await runVoteOnlyAgent(stateDir, { duty: purpose, claimFor: claimRestart }, exitCodes.refused);
+      await runVoteOnlyAgent(stateDir, JSON.parse(question), exitCodes.refused);
     });
 }

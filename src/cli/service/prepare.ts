@@ -3,10 +3,12 @@
 import { existsSync, lstatSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { hintOf } from "../../agent/errors.js";
-import { type StartFacts, type StartStep, stepsBeforeStart } from "../../control/server/before-start.js";
 import { isLost } from "../../control/server/volumes/condition.js";
 import { describeLoss } from "../../control/server/volumes/findings.js";
 import type { Lsn } from "../../control/values/lsn.js";
+import { isHeld, isRejoinPending, type Lifecycle, rejoinJournalOf } from "../../lifecycle/record.js";
+import { afterStep, nextStep, notBegun, type StartProgress, type StartStep } from "../../lifecycle/start.js";
+import { type Question, type Verdict, withVerdict } from "../../lifecycle/verdict.js";
 import { hasArchiveMovedOn } from "../../postgres/checks/archive.js";
 import { StartFallback } from "../../postgres/cluster-config/fallback.js";
 import { restoreBeforeStart } from "../../postgres/config/own-lines.js";
@@ -18,29 +20,26 @@ import { isSegmentName } from "../../postgres/formats/wal-chain.js";
 import { recordBinaries, serverVersion, switchBinaries } from "../../postgres/generation/binaries.js";
 import {
   failedStartAgoMs,
-  isRejoinPending,
+  failedStarts,
   noteStart,
   type PrepareOutcome,
   prepare,
   voteOnlyFile,
 } from "../../postgres/prepare/index.js";
-import { readPhase } from "../../postgres/prepare/journal.js";
 import { clearDeadServer } from "../../postgres/prepare/orphans.js";
+import { cloneRepository } from "../../postgres/prepare/repository.js";
 import { readSavedNode, startConfigFile } from "../../postgres/prepare/saved-node.js";
-import { isHeld, readIntent } from "../../postgres/prepare/state.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import {
   cleanShutdownLsn,
   discardStartTicket,
-  hasRestartNote,
-  hasStartTicket,
-  isRestartAwaited,
   prepareAdoptedStart,
+  writeStartTicket,
 } from "../../postgres/server/primary-start.js";
-import { holdFile } from "../../postgres/start-orders.js";
 import { recordTablespaces } from "../../postgres/volumes/records.js";
 import { timelinesInArchive } from "../../postgres/wal/chosen-timeline.js";
 import { errorCode } from "../../storage/errors.js";
+import { lifecycleFile, readLifecycle, updateLifecycle } from "../../storage/lifecycle-file.js";
 import { describeCopy, refuseCopy } from "../../storage/meta.js";
 import { migrateNode } from "../../storage/migration/migrate.js";
 import { CliError, describeError, exitCodes } from "../errors.js";
@@ -82,7 +81,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
   process.on("SIGHUP", () => undefined);
   const preparation = new Preparation(flags, terminal);
   try {
-    for (const step of stepsBeforeStart(preparation.facts)) await preparation[step]();
+    await preparation.run();
   } catch (error) {
     if (error instanceof CliError) throw error;
     const code = errorCode(error) ?? "prepare-failed";
@@ -96,8 +95,9 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
 }
 
 /** Carries out each `StartStep`, and keeps what the earlier ones have found. */
-class Preparation implements Record<StartStep, () => unknown> {
+class Preparation implements Record<StartStep, () => Promise<Verdict | null> | Promise<void>> {
   readonly #pgdata: string;
+  #progress: StartProgress = notBegun;
   #stateDir = "";
   #saved: ReturnType<typeof readSavedNode> = null;
   #bindir: string | null = null;
@@ -106,19 +106,21 @@ class Preparation implements Record<StartStep, () => unknown> {
   #settings: { readonly maxRateKb: number; readonly libraries: string | null } = { maxRateKb: 0, libraries: null };
   readonly #warn = (text: string) => this.terminal.note(`warning: ${text}`);
 
-  readonly facts: StartFacts = {
-    isEmptied: () => this.#isEmptied,
-    isHeld: () => isHeld(this.#stateDir),
-    isRejoinPending: () => isRejoinPending(this.#stateDir),
-    hasTicket: () => hasStartTicket(this.#stateDir),
-    hasRestartNote: () => hasRestartNote(this.#stateDir),
-  };
-
   constructor(
     private readonly flags: PrepareFlags,
     private readonly terminal: Terminal,
   ) {
     this.#pgdata = resolve(flags.pgdata);
+  }
+
+  async run(): Promise<void> {
+    for (let record: Lifecycle = {}; ;) {
+      const step = nextStep(record, this.#isEmptied, this.#progress);
+      const verdict = (await this[step]()) ?? null;
+      if (step === "start") return;
+      record = this.#record;
+      this.#progress = afterStep(this.#progress, step, verdict, record);
+    }
   }
 
   async locate(): Promise<void> {
@@ -134,8 +136,8 @@ class Preparation implements Record<StartStep, () => unknown> {
       this.#findBindir();
     } catch (error) {
       // The cluster may have been upgraded while this node was down, and the old version uninstalled.
-      if (!this.facts.isHeld()) await vote(this.#voter, 0);
-      if (this.facts.isHeld()) return;
+      if (!isHeld(this.#record)) await this.#vote(0);
+      if (isHeld(this.#record)) return;
       throw error;
     }
     this.#isEmptied = this.#saved !== null && (await requestRecloneIfEmptied(this.#saved, this.terminal));
@@ -162,8 +164,22 @@ class Preparation implements Record<StartStep, () => unknown> {
       });
   }
 
-  hold(): Promise<void> {
-    return waitWhileHeld(this.#pgdata, this.#stateDir, this.#warn);
+  /** A restore or an upgrade keeps the server down (src/agent/generation/start-blocker.ts). @throws CliError */
+  async hold(): Promise<Verdict> {
+    const pgdata = this.#pgdata;
+    for (const feature of cliFeatures.parts) await feature.beforeHold?.(pgdata);
+    if (isServerRunning(pgdata)) {
+      throw new CliError("running", `a server is still running in "${pgdata}"`, "Stop it.", exitCodes.failed);
+    }
+    await clearDeadServer(pgdata, this.#warn);
+    const verdict = await this.#ask({ duty: "hold" });
+    if (verdict !== null) return verdict;
+    throw new CliError(
+      "held",
+      `file "${join(this.#stateDir, lifecycleFile)}" says that this node's data may be from before a restore or upgrade`,
+      'If the node has been removed from its cluster, move its data directory aside and run "pg_replica join".',
+      exitCodes.failed,
+    );
   }
 
   async repair(): Promise<void> {
@@ -179,12 +195,12 @@ class Preparation implements Record<StartStep, () => unknown> {
     await this.#voteIfFails(() => requireWalVolume(pgdata, stateDir, isWalSeparate));
     // The agent refuses a copy too, but by then its rejoin would have connected to the original.
     // An unusable state directory is left to `prepare`, which explains it.
-    if ((await describeCopy(stateDir).catch(() => null)) && isRejoinPending(stateDir)) await refuseCopy(stateDir);
+    if ((await describeCopy(stateDir).catch(() => null)) && isRejoinPending(this.#record)) await refuseCopy(stateDir);
     const bar = new ProgressBar(terminal);
     const outcome = await prepare({
       pgdata,
       isEmptied,
-      bindir: binariesForRejoin(pgdata, stateDir, bindir),
+      bindir: binariesForRejoin(pgdata, this.#record.order?.major, bindir),
       maxRateKb,
       stateDir,
       configFile,
@@ -205,42 +221,82 @@ class Preparation implements Record<StartStep, () => unknown> {
         "warning: shared_preload_libraries does not name pg_replica: this server starts as a plain standby without replication, because it could otherwise be a second primary. Add pg_replica to the setting and restart the server",
       );
     }
-    if (outcome.action !== "none" && !isHeld(stateDir)) terminal.note(describeOutcome(outcome));
+    if (outcome.action !== "none" && !isHeld(this.#record)) terminal.note(describeOutcome(outcome));
   }
 
-  vote(): Promise<void> {
-    return voteAfterFailure(this.#pgdata, this.#voter);
+  async vote(): Promise<Verdict | null> {
+    const [pgdata, stateDir] = [this.#pgdata, this.#stateDir];
+    const failedAgoMs = this.#orWarn(() => failedStartAgoMs(pgdata, stateDir));
+    const mayStart = () => existsSync(join(pgdata, "global", "pg_control"));
+    const verdict = failedAgoMs === null ? null : await this.#vote(failedAgoMs, mayStart);
+    this.#orWarn(() => noteStart(pgdata, stateDir));
+    return verdict;
   }
 
-  discardTicket(): void {
-    discardStartTicket(this.#stateDir);
-  }
-
-  async adopt(): Promise<void> {
-    if (await prepareAdoptedStart(this.#pgdata, this.#stateDir))
-      this.terminal.note("the adopted database starts without recovery, to keep its unlogged tables");
-  }
-
-  async claim(): Promise<void> {
-    const endLsn = await cleanShutdownLsn(this.#pgdata);
-    if (endLsn === null) return;
-    if (await this.#needsNewTimeline(endLsn).catch(() => false))
-      return this.#warn("the archive has another history from here on, so this server will take a new timeline");
+  async claim(): Promise<Verdict | null> {
+    const shutdownLsn = await cleanShutdownLsn(this.#pgdata);
+    if (shutdownLsn === null) return null;
+    if (await this.#needsNewTimeline(shutdownLsn).catch(() => false)) {
+      this.#warn("the archive has another history from here on, so this server will take a new timeline");
+      return null;
+    }
     this.terminal.note("asking the cluster for permission to restart as the primary");
-    await new VoteOnlyAgent({ ...this.#voter, order: { duty: "start", claimFor: this.#pgdata } }).finished;
+    return this.#ask({ duty: "start", shutdownLsn });
   }
 
-  noteVolumes(): Promise<void> {
-    return noteTablespaces(this.#pgdata, this.#stateDir, this.#warn);
+  async start(): Promise<void> {
+    const [pgdata, stateDir, { permit }] = [this.#pgdata, this.#stateDir, this.#progress];
+    // A ticket that is already there may come from a snapshot, after which the server has written more WAL.
+    discardStartTicket(stateDir);
+    // The claim can take a while, during which someone may have started the server.
+    if (permit !== null && (await cleanShutdownLsn(pgdata)) === permit) await writeStartTicket(pgdata, stateDir);
+    else if (await prepareAdoptedStart(pgdata, stateDir))
+      this.terminal.note("the adopted database starts without recovery, to keep its unlogged tables");
+    await noteTablespaces(pgdata, stateDir, this.#warn);
+  }
+
+  /** The server may start without the note of its last start, for example on a full disk. */
+  #orWarn<T>(work: () => T): T | null {
+    try {
+      return work();
+    } catch (error) {
+      this.#warn(`if this start fails, this node may be unable to vote afterwards: ${describeError(error)}`);
+      return null;
+    }
   }
 
   /** No rollback fits into a restart that clients are waiting for, so that does not ask the archive. */
   async #needsNewTimeline(endLsn: Lsn): Promise<boolean> {
     const pgdata = this.#pgdata;
     if (timelinesInArchive(pgdata).foreign.includes(readControlFile(pgdata).timeline)) return true;
-    if (isRestartAwaited(this.#stateDir)) return false;
+    const { awaitedUntilMs = 0, hasUnloggedRows } = this.#record.restart ?? {};
+    if (awaitedUntilMs > Date.now() && hasUnloggedRows !== true) return false;
     const configFile = this.#configFile ?? join(pgdata, "postgresql.conf");
     return hasArchiveMovedOn({ pgdata, bindir: this.#findBindir(), configFile }, endLsn);
+  }
+
+  /** Runs a vote-only agent, and records its verdict. */
+  async #ask(
+    order: Question,
+    run = (options: VoteOnlyAgentOptions): Promise<Verdict | null> => new VoteOnlyAgent(options).finished,
+  ): Promise<Verdict | null> {
+    const verdict = await run({ ...this.#voter, order });
+    if (verdict !== null) await updateLifecycle(this.#stateDir, (record) => withVerdict(record, order.duty, verdict));
+    return verdict;
+  }
+
+  /** @param mayStart see `voteWhileMissed` */
+  async #vote(failedAgoMs: number, mayStart?: () => boolean): Promise<Verdict | null> {
+    const [pgdata, stateDir] = [this.#pgdata, this.#stateDir];
+    // The file exists only on a member.
+    if (!existsSync(join(stateDir, voteOnlyFile))) return null;
+    const facts = { hasBackups: cloneRepository(pgdata) !== null, failedStarts: failedStarts(pgdata, stateDir) };
+    return this.#ask({ duty: "start", ...facts }, (options) => voteWhileMissed(options, failedAgoMs, mayStart));
+  }
+
+  /** An unusable state directory is left to `prepare`, which explains it. */
+  get #record(): Lifecycle {
+    return existsSync(join(this.#stateDir, lifecycleFile)) ? readLifecycle(this.#stateDir) : {};
   }
 
   get #voter(): VoteOnlyAgentOptions {
@@ -257,15 +313,14 @@ class Preparation implements Record<StartStep, () => unknown> {
     try {
       return await check();
     } catch (error) {
-      await vote(this.#voter, 0);
+      await this.#vote(0);
       throw error;
     }
   }
 }
 
 /** A node that has missed an upgrade clones the primary with the new version's programs. @throws UpgradeError */
-function binariesForRejoin(pgdata: string, stateDir: string, bindir: string): string {
-  const major = existsSync(join(stateDir, "rejoin.json")) ? readIntent(stateDir)?.major : undefined;
+function binariesForRejoin(pgdata: string, major: number | undefined, bindir: string): string {
   if (major === undefined || major === Number.parseInt(serverVersion(bindir) ?? "", 10)) return bindir;
   return findBindir(switchBinaries(pgdata, major, [bindir]));
 }
@@ -274,23 +329,6 @@ function describeOutcome({ action, sourceNode, why }: PrepareOutcome): string {
   return action === "given-up"
     ? "given up: the server starts with its old data, and its agent requests the rejoin again if it is still needed"
     : `${action}${sourceNode === null ? "" : ` from ${sourceNode}`}: ${why}`;
-}
-
-/** Delays the start if the previous one failed and the cluster needs this node's vote. */
-async function voteAfterFailure(pgdata: string, options: VoteOnlyAgentOptions): Promise<void> {
-  try {
-    const failedAgoMs = failedStartAgoMs(pgdata, options.stateDir);
-    if (failedAgoMs !== null) await vote(options, failedAgoMs, () => existsSync(join(pgdata, "global", "pg_control")));
-    noteStart(pgdata, options.stateDir);
-  } catch (error) {
-    // The server may still start, for example on a full disk.
-    options.warn(`if this start fails, this node may be unable to vote afterwards: ${describeError(error)}`);
-  }
-}
-
-async function vote(options: VoteOnlyAgentOptions, failedAgoMs: number, mayStart?: () => boolean): Promise<void> {
-  // The file exists only on a member.
-  if (existsSync(join(options.stateDir, voteOnlyFile))) await voteWhileMissed(options, failedAgoMs, mayStart);
 }
 
 /** `configured` is null if there is no configuration file. */
@@ -314,28 +352,6 @@ function whereConfigured(pgdata: string, bindir: string, configFile: string | un
 }
 
 /**
- * A restore or an upgrade keeps the server down (src/agent/generation/start-blocker.ts). Runs the blocked agent until the server may
- * start or must rejoin.
- * @throws CliError
- */
-async function waitWhileHeld(pgdata: string, stateDir: string, warn: (text: string) => void): Promise<void> {
-  for (const feature of cliFeatures.parts) await feature.beforeHold?.(pgdata);
-  if (isServerRunning(pgdata)) {
-    throw new CliError("running", `a server is still running in "${pgdata}"`, "Stop it.", exitCodes.failed);
-  }
-  await clearDeadServer(pgdata, warn);
-  const agent = new VoteOnlyAgent({ stateDir, order: { duty: "hold" }, warn });
-  await agent.finished;
-  if (!isHeld(stateDir)) return;
-  throw new CliError(
-    "held",
-    `file "${join(stateDir, holdFile)}" says that this node's data may be from before a restore or upgrade`,
-    'If the node has been removed from its cluster, move its data directory aside and run "pg_replica join".',
-    exitCodes.failed,
-  );
-}
-
-/**
  * Without its WAL, a standby would refill the mount point from the primary, and forget commits that it has confirmed.
  * @param isSeparate true if pg_wal is known to be a mount point
  * @throws CliError
@@ -345,7 +361,8 @@ export function requireWalVolume(pgdata: string, stateDir: string, isSeparate: b
   if (!isSeparate && lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return;
   // A restored backup gets its WAL from the archive, and a re-clone needs none.
   if (!existsSync(join(pgdata, "PG_VERSION")) || existsSync(join(pgdata, "backup_label"))) return;
-  if (readPhase(stateDir) !== null || readIntent(stateDir)?.method === "rebuild") return;
+  const record = readLifecycle(stateDir);
+  if (rejoinJournalOf(record) !== null || record.order?.method === "rebuild") return;
   if (existsSync(path) && readdirSync(path).some(isSegmentName)) return;
   throw new CliError(
     "no-wal",

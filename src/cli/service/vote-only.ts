@@ -3,9 +3,10 @@
 import { spawn } from "node:child_process";
 import type { Writable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
-import { compatibilityKey, type VoteOnlyReply, type VoteOnlyRequest } from "../../agent/adapters/vote-only-request.js";
+import { compatibilityKey, type VoteOnlyReply } from "../../agent/adapters/vote-only-request.js";
 import { exitTurnTimeoutMs } from "../../control/membership/exit-turn.js";
 import { nextPauseMs } from "../../control/values/backoff.js";
+import type { Question, Verdict } from "../../lifecycle/verdict.js";
 import { signalUnlessGone } from "../../postgres/os/processes.js";
 import type { Assistant } from "../../postgres/prepare/index.js";
 import { onLines } from "../../storage/lines.js";
@@ -19,7 +20,7 @@ export interface VoteOnlyAgentOptions {
   readonly onBusy?: () => void;
   readonly stateDir: string;
   /** Defaults to a rejoin. An agent for a start is not restarted after a failure. */
-  readonly order?: VoteOnlyRequest;
+  readonly order?: Question;
   /** Program and first arguments of pg_replica. */
   readonly program?: readonly string[];
   readonly warn: (text: string) => void;
@@ -34,15 +35,18 @@ export class VoteOnlyAgent implements Assistant {
   readonly #ended = new AbortController();
   #voter: Voter | null = null;
   #percent: number | null = null;
-  /** Resolves when the process has exited and will not be restarted. */
-  readonly finished: Promise<void>;
+  #verdict: Verdict | null = null;
+  /** Resolves when the process has exited and will not be restarted. Null means that it has given no verdict. */
+  readonly finished: Promise<Verdict | null>;
 
   constructor(options: VoteOnlyAgentOptions) {
     this.#options = options;
     // Secrets and certificates may be replaced during a long re-clone.
     const reload = () => this.#voter?.signal("SIGHUP");
     process.on("SIGHUP", reload);
-    this.finished = this.#run().finally(() => process.off("SIGHUP", reload));
+    this.finished = this.#run()
+      .then(() => this.#verdict)
+      .finally(() => process.off("SIGHUP", reload));
   }
 
   /** Passes the progress to the agent, which gossips it. */
@@ -69,10 +73,14 @@ export class VoteOnlyAgent implements Assistant {
   async #run(): Promise<void> {
     const { stateDir, order = { duty: "rejoin" }, program = ownProgram(), warn, onBusy } = this.#options;
     const { signal } = this.#ended;
-    const survivor = await engageSurvivor(stateDir, order, onBusy);
+    const onNews = (news: VoteOnlyReply) => {
+      if ("verdict" in news) this.#verdict = news.verdict;
+      else if ("isBusy" in news) onBusy?.();
+    };
+    const survivor = await engageSurvivor(stateDir, order, onNews);
     if (survivor !== null && (await this.#watch(survivor)) === null) return;
     for (let retryMs = backoff.firstMs; !signal.aborted; retryMs = nextPauseMs(backoff, retryMs)) {
-      const failure = await this.#watch(startVoter(program, stateDir, order, onBusy));
+      const failure = await this.#watch(startVoter(program, stateDir, order, onNews));
       if (failure === null || signal.aborted || order.duty === "start") return;
       warn(`the vote-only agent ${failure}; trying again in ${retryMs / 1000} s`);
       await sleep(retryMs, null, { signal }).catch(() => undefined);
@@ -86,6 +94,7 @@ export class VoteOnlyAgent implements Assistant {
     else if (this.#percent !== null) voter.input?.write(`${this.#percent}\n`);
     const exit = await voter.exit;
     this.#voter = null;
+    if (this.#verdict !== null) return null;
     if (exit.kind === "abnormal") return exit.how;
     return exit.code === exitCodes.done || exit.code === exitCodes.refused ? null : `exited with ${exit.code}`;
   }
@@ -96,21 +105,20 @@ const leastPauseMs = 10_000;
 const mostPauseMs = 20_000;
 
 /**
- * Votes for a node whose server failed to start `failedAgoMs` ago. Resolves when the vote is no longer needed or the
- * next attempt is due.
+ * Votes for a node whose server failed to start `failedAgoMs` ago. Resolves with the verdict, or with null when the next attempt
+ * is due although the vote is still needed.
  * @param mayStart false while an attempt is certain to fail
  */
 export async function voteWhileMissed(
-  options: Omit<VoteOnlyAgentOptions, "order">,
+  options: VoteOnlyAgentOptions,
   failedAgoMs: number,
   mayStart = () => true,
-): Promise<void> {
+): Promise<Verdict | null> {
   const pauseMs = leastPauseMs + Math.random() * (mostPauseMs - leastPauseMs) - failedAgoMs;
-  if (pauseMs <= 0) return;
-  const agent = new VoteOnlyAgent({ ...options, order: { duty: "start" }, onBusy: () => timer.refresh() });
+  if (pauseMs <= 0) return null;
+  const agent = new VoteOnlyAgent({ ...options, onBusy: () => timer.refresh() });
   const timer: NodeJS.Timeout = setTimeout(() => void (mayStart() ? agent.end(0) : timer.refresh()), pauseMs);
-  await agent.finished;
-  clearTimeout(timer);
+  return agent.finished.finally(() => clearTimeout(timer));
 }
 
 type VoterExit =
@@ -129,8 +137,8 @@ const answerTimeoutMs = 10_000;
 /** Resolves with null unless an agent has outlived the server and accepts the request. */
 export async function engageSurvivor(
   stateDir: string,
-  order: VoteOnlyRequest,
-  onBusy?: () => void,
+  order: Question,
+  onNews?: (news: VoteOnlyReply) => void,
 ): Promise<Voter | null> {
   const call = await callHolder(stateDir, compatibilityKey() + JSON.stringify(order)).catch(() => null);
   if (call === null) return null;
@@ -145,8 +153,9 @@ export async function engageSurvivor(
       const news = parseNews(line);
       if ("log" in news) process.stderr.write(news.log);
       else if ("exitCode" in news) ending = { kind: "exited", code: news.exitCode };
-      else if ("isBusy" in news) onBusy?.();
-      else resolve({ input: socket.setTimeout(0), exit, signal: (name) => signalUnlessGone(pid, name) });
+      else if ("isTaken" in news)
+        resolve({ input: socket.setTimeout(0), exit, signal: (name) => signalUnlessGone(pid, name) });
+      else onNews?.(news);
     });
   });
 }
@@ -164,18 +173,18 @@ function parseNews(line: string): VoteOnlyReply {
 function startVoter(
   command: readonly string[],
   stateDir: string,
-  { duty: purpose, claimFor }: VoteOnlyRequest,
-  onBusy?: () => void,
+  question: Question,
+  onNews: (news: VoteOnlyReply) => void,
 ): Voter {
   const [program = process.execPath, ...first] = command;
-  const start = claimFor === undefined ? ["--while-missed"] : ["--claim-restart", claimFor];
-  const flags = { rejoin: [], hold: ["--held"], start }[purpose];
-  const child = spawn(program, [...first, "stand-in", stateDir, ...flags], { stdio: ["pipe", "pipe", "inherit"] });
-  child.stdout?.on("data", () => onBusy?.());
+  const args = [...first, "stand-in", stateDir, JSON.stringify(question)];
+  const child = spawn(program, args, { stdio: ["pipe", "pipe", "inherit"] });
+  if (child.stdout) onLines(child.stdout, (line) => onNews(parseNews(line)));
   child.stdin?.on("error", () => undefined);
   const exit = new Promise<VoterExit>((resolve) => {
     child.on("error", (error) => resolve({ kind: "abnormal", how: `could not be started: ${error.message}` }));
-    child.on("exit", (code, signal) =>
+    // Unlike "exit", this event follows the last line of output.
+    child.on("close", (code, signal) =>
       resolve(code === null ? { kind: "abnormal", how: `exited with ${signal}` } : { kind: "exited", code }),
     );
   });

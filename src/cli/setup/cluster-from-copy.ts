@@ -16,8 +16,7 @@ import { parseList } from "../../postgres/config/start-settings.js";
 import { surveyLayout } from "../../postgres/directory/layout.js";
 import { addOriginal } from "../../postgres/directory/originals.js";
 import { serversIn } from "../../postgres/os/processes.js";
-import { readJournal } from "../../postgres/prepare/journal.js";
-import { isHeld } from "../../postgres/prepare/state.js";
+import { isDataUnusable } from "../../postgres/prepare/state.js";
 import { runSingleUserSql } from "../../postgres/server/tools.js";
 import { markDurably, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { describeCopy, lockStateDir, readMeta } from "../../storage/index.js";
@@ -45,7 +44,7 @@ const hasGeneratedCredentials = (node: LocalNode) =>
 export async function requireUsableCopy(node: LocalNode): Promise<void> {
   const { pgdata, stateDir, configFile, settings } = node;
   await migrateNode(node);
-  if (!holdsServer(pgdata) || isHeld(stateDir) || readJournal(stateDir) !== null) {
+  if (!holdsServer(pgdata) || isDataUnusable(stateDir)) {
     const message = `"${pgdata}" has no complete database: it was copied during a rejoin, restore or upgrade`;
     throw new CliError("half-rejoined", message, "Use the copy of another node.");
   }

@@ -12,7 +12,7 @@ import { replaceMissingIncludes } from "../../postgres/config/missing-includes.j
 import { readSetting, writeIncludedSettings } from "../../postgres/config/settings.js";
 import { changeSettings, editRawFile } from "../../postgres/formats/config-file.js";
 import { lostWithState } from "../../postgres/prepare/consent.js";
-import { isHalfClone } from "../../postgres/prepare/journal.js";
+import { isHalfClone } from "../../postgres/prepare/state.js";
 import { removeTreeSync } from "../../storage/deletion.js";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
 import { migrateNode } from "../../storage/migration/migrate.js";

@@ -8,8 +8,7 @@ import { describeRemoval } from "../../control/diagnosis/exclusion.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
-import { readJournal } from "../../postgres/prepare/journal.js";
-import { isHeld } from "../../postgres/prepare/state.js";
+import { isDataUnusable } from "../../postgres/prepare/state.js";
 import { describeCopy } from "../../storage/index.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { migrateNode } from "../../storage/migration/migrate.js";
@@ -158,7 +157,7 @@ async function requireRestartable(run: Run, node: LocalNode, edits: Edits, isRem
   if (!service.isActive() && (await isRunning(node)))
     throw new CliError("running", `node "${plan.nodeId}" is running outside its service`, "Stop it first.");
   if (isRemoved) await migrateNode(node);
-  if (isRemoved && !isWitness && (dataMajor(pgdata) === null || isHeld(stateDir) || readJournal(stateDir) !== null))
+  if (isRemoved && !isWitness && (dataMajor(pgdata) === null || isDataUnusable(stateDir)))
     throw mustClone(run, "a rejoin, restore or upgrade is unfinished");
   const { "pg_replica.peers": peers, "pg_replica.advertise_dsn": advertiseDsn = node.advertiseDsn } = edits;
   const left = await findMove({ ...plan, advertiseDsn, peers: peers === undefined ? node.peers : parsePeers(peers) });

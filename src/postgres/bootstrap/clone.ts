@@ -7,16 +7,18 @@
 
 import { existsSync, lstatSync, mkdirSync, readdirSync, realpathSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { without } from "../../lifecycle/record.js";
 import { emptyDirectory, removeTreeSync } from "../../storage/deletion.js";
+import { updateLifecycle } from "../../storage/lifecycle-file.js";
 import { readNodeSettings } from "../config/settings.js";
 import { moveOut, ownEntries } from "../directory/entries.js";
 import { type ControlFileDetails, readControlFile } from "../formats/control-file.js";
 import { type CloneCommand, CloneCommandError, cloneByCommand } from "../prepare/clone-command.js";
 import { findDoubtful, recordDoubtful } from "../prepare/doubtful-databases.js";
 import { installData } from "../prepare/install.js";
-import { readClonePhase, removeJournal, writeJournal } from "../prepare/journal.js";
 import { acquireToolLock, type ToolLock } from "../prepare/lock.js";
 import { type Destination, NoRoomError, Room } from "../prepare/room.js";
+import { readClonePhase } from "../prepare/state.js";
 import { copyWalGuard } from "../prepare/wal-guard.js";
 import { type Bytes, runBaseBackup } from "../server/tools.js";
 import { stagingPlace } from "../volumes/mounts.js";
@@ -90,14 +92,18 @@ export async function clone(options: CloneOptions): Promise<ControlFileDetails> 
   try {
     checkDirectory(pgdata);
     const step = options.onStep ?? (() => {});
+    const enter = async (phase: "copy" | "move-in") => {
+      await updateLifecycle(state, (record) => ({ ...record, journal: { format: 1, kind: "clone", phase } }));
+      step(`phase:${phase}`);
+    };
     if (readClonePhase(pgdata) !== "move-in") {
-      writeJournal(state, { format: 1, kind: "clone", phase: "copy" }, step);
+      await enter("copy");
       await fetchData(options, pgdata, lock);
-      writeJournal(state, { format: 1, kind: "clone", phase: "move-in" }, step);
+      await enter("move-in");
     }
     options.onLeftSettings?.(readNodeSettings(join(stagingPlace(pgdata), "staging")));
     await takeOver(options, pgdata, step);
-    removeJournal(state);
+    await updateLifecycle(state, (record) => without(record, "journal"));
     step("done");
     return readControlFile(pgdata);
   } finally {

@@ -2,26 +2,8 @@
 
 import { existsSync, lstatSync, readdirSync, readlinkSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import * as v from "valibot";
+import type { Layout } from "../../lifecycle/record.js";
 import { isMountPoint } from "../volumes/mounts.js";
-
-/** Links of the data directory that a re-clone has to make again. Written before anything is moved or deleted. */
-export interface Layout {
-  readonly format: 1;
-  /** PostgreSQL's major version: PG_VERSION is gone while a re-clone is under way. */
-  readonly major: number;
-  /** Where pg_wal pointed, or itself when a volume is mounted on it; null when it was a directory. */
-  readonly walDirectory: string | null;
-  /** Tablespace OID to directory. */
-  readonly tablespaces: Readonly<Record<string, string>>;
-}
-
-export const layoutSchema = v.object({
-  format: v.literal(1),
-  major: v.number(),
-  walDirectory: v.nullable(v.string()),
-  tablespaces: v.record(v.string(), v.string()),
-});
 
 /** Reads the links of a data directory whose entries are all in place. */
 export function surveyLayout(pgdata: string, major: number): Layout {

@@ -8,12 +8,14 @@ import { lstat, readdir, rmdir, unlink } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import * as v from "valibot";
 import type { Lsn } from "../../control/values/lsn.js";
+import { type Layout, layoutSchema, without, withoutRejoin } from "../../lifecycle/record.js";
 import { removeTree } from "../../storage/deletion.js";
 import { differencesFile } from "../../storage/differences.js";
 import { fsyncDirectory, isMissing, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { readLifecycle, updateLifecycle } from "../../storage/lifecycle-file.js";
 import { entries, entriesSync } from "../../storage/walk.js";
 import { fixedEntry, isThere, makeDirectory, moveInto, moveOut, ownEntries, type Step } from "../directory/entries.js";
-import { type Layout, layoutSchema, surveyLayout } from "../directory/layout.js";
+import { surveyLayout } from "../directory/layout.js";
 import {
   looseSpaces,
   retiredDirectory,
@@ -28,9 +30,8 @@ import { dataMajor } from "../formats/versions.js";
 import { serversIn } from "../os/processes.js";
 import { PrepareError } from "../prepare/errors.js";
 import { installData } from "../prepare/install.js";
-import { readJournal, removeJournal, writeJournal } from "../prepare/journal.js";
 import { dataDirectoriesOf, settleVolume } from "../prepare/spaces.js";
-import { dropRejoin, readLayout } from "../prepare/state.js";
+import { removeRejoinFiles } from "../prepare/state.js";
 import { readStateFile } from "../prepare/state-file.js";
 import { cleanShutdownLsn } from "../server/primary-start.js";
 import { stagingPlace } from "../volumes/mounts.js";
@@ -51,7 +52,8 @@ export interface SwapOptions {
  * @param step called after each durable step; tests end the swap there
  */
 export async function swapData({ pgdata, stateDir, endLsn }: SwapOptions, step: Step = () => {}): Promise<boolean> {
-  const journal = readJournal(stateDir);
+  const { journal } = readLifecycle(stateDir);
+  const removeJournal = () => updateLifecycle(stateDir, (record) => without(record, "journal"));
   let swap = journal?.kind === "swap" ? { phase: journal.phase, layout: journal.layout } : null;
   if (swap === null) {
     if (existsSync(swapFile(pgdata))) return true;
@@ -63,28 +65,33 @@ export async function swapData({ pgdata, stateDir, endLsn }: SwapOptions, step: 
     swap = { phase: "move-out", layout: currentLayout(pgdata, stateDir) };
   } else if (!existsSync(stagingDirectory(pgdata))) {
     // Drop the stale journal. A separate state directory has outlasted the data directory.
-    removeJournal(stateDir);
+    await removeJournal();
     return false;
   }
   const { layout } = swap;
-  const enter = (phase: typeof swap.phase) => writeJournal(stateDir, { format: 1, kind: "swap", phase, layout }, step);
+  // The swap takes over from an unfinished rejoin, so that only one of them can resume.
+  const enter = async (phase: typeof swap.phase) => {
+    const next = { format: 1, kind: "swap", phase, layout } as const;
+    await updateLifecycle(stateDir, (record) => ({ ...withoutRejoin(record), journal: next }));
+    step(`phase:${phase}`);
+  };
   // Keep postmaster.opts, which names this node's configuration file, and a pg_wal that is on its own volume.
   const names = ownEntries.filter((name) => name !== "postmaster.opts" && !(name === "pg_wal" && layout.walDirectory));
   if (swap.phase === "move-out") {
-    enter("move-out");
-    dropRejoin(stateDir);
+    await enter("move-out");
+    removeRejoinFiles(stateDir);
     // Forget the recorded differences after a restore, which replaces the node's rows. An upgrade keeps the rows.
     const isUpgrade = (dataMajor(stagingDirectory(pgdata)) ?? 0) > layout.major;
     if (!isUpgrade) removeFileDurably(differencesFile(stateDir));
     for (const name of ["staging", "staging.new"]) await removeTree(join(stagingPlace(pgdata), name), "asked");
     retire(pgdata, layout, names, step);
   }
-  enter("move-in");
+  await enter("move-in");
   forgetTablespaceRecords(stateDir);
   install(pgdata, layout, names, step);
   replaceFileDurably(swapFile(pgdata), `${JSON.stringify({ layout })}\n`);
   step("noted");
-  removeJournal(stateDir);
+  await removeJournal();
   step("done");
   return true;
 }
@@ -106,7 +113,7 @@ export function requireSwappable(pgdata: string): void {
  */
 export function currentLayout(pgdata: string, stateDir: string): Layout {
   const major = dataMajor(pgdata);
-  return (major === null ? readLayout(stateDir) : null) ?? surveyLayout(pgdata, major ?? 0);
+  return (major === null ? readLifecycle(stateDir).layout : null) ?? surveyLayout(pgdata, major ?? 0);
 }
 
 function retire(pgdata: string, layout: Layout, names: readonly string[], step: Step): void {
@@ -172,7 +179,7 @@ export async function removeStaged(pgdata: string): Promise<void> {
 
 /** Deletes staged data and the data that a swap has replaced, except for stray files among the latter. */
 export async function removeRemains(pgdata: string): Promise<void> {
-  const swap = readStateFile(swapFile(pgdata), noteSchema, "PREPARE_BAD_PHASE");
+  const swap = readStateFile(swapFile(pgdata), noteSchema);
   await removeStaged(pgdata);
   if (swap === null) return;
   const { walDirectory, tablespaces } = swap.layout;

@@ -2,10 +2,12 @@
  * Archives the WAL that a former primary left in its queue. The new primary does the same (retention/archive-backlog.ts), but it
  * may lack some of the files.
  */
+
 import { existsSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 import { describeError } from "../../control/errors.js";
 import { parseLsn } from "../../control/values/lsn.js";
+import { readLifecycle } from "../../storage/lifecycle-file.js";
 import { type Configured, lastConfigFile, readOwnSetting, readSetting } from "../config/settings.js";
 import { Deadline } from "../deadline.js";
 import { readControlFile } from "../formats/control-file.js";
@@ -16,7 +18,6 @@ import { changeStatus, describeFiles, filesToArchive, noteArchived, requeueDefer
 import { chosenTimeline } from "../wal/chosen-timeline.js";
 import { type LeftoverRequest, type LeftoverResult, LeftoverWal } from "../wal/leftover-wal.js";
 import { readHistory } from "../wal/timeline-history.js";
-import { readLayout } from "./state.js";
 import type { PrepareOptions } from "./types.js";
 
 type Place = Pick<PrepareOptions, "pgdata" | "log">;
@@ -40,7 +41,7 @@ export async function keepLeftovers({ pgdata, log }: Place): Promise<void> {
 
 /** Deletes the kept files, for a rejoin that has run out of space. */
 export function releaseLeftovers({ pgdata, stateDir, log }: Place & { readonly stateDir: string }): void {
-  const names = new LeftoverWal(pgdata, readLayout(stateDir)?.walDirectory).discard();
+  const names = new LeftoverWal(pgdata, readLifecycle(stateDir).layout?.walDirectory).discard();
   if (names.length > 0) log("warning", `gave up archiving ${describeFiles(names)} to make room for the rejoin`);
 }
 

@@ -5,17 +5,17 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
+import type { RejoinIntent } from "../../lifecycle/order.js";
+import type { Layout } from "../../lifecycle/record.js";
 import { formerMembersName } from "../../storage/removal.js";
 import { formerStateName } from "../../storage/secrets.js";
-import type { Layout } from "../directory/layout.js";
 import { isSegmentName } from "../formats/wal-chain.js";
-import type { RejoinIntent } from "../start-orders.js";
 import { PrepareError } from "./errors.js";
 import { dataDirectoriesOf } from "./spaces.js";
 
 /**
  * `RejoinIntent.why` of the only re-clone that neither an operator nor the node's agent has requested.
- * These words are stored in rejoin.json, and no other field has this fact, so they must not change.
+ * These words are stored in the order, and no other field has this fact, so they must not change.
  */
 export const emptiedReason = "the data directory was emptied";
 

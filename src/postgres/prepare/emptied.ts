@@ -4,15 +4,16 @@ import { randomBytes } from "node:crypto";
 import { chmodSync, existsSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { compareTokens, parseToken } from "../../control/values/token.js";
+import type { RejoinIntent } from "../../lifecycle/order.js";
+import { withoutRejoin } from "../../lifecycle/record.js";
 import * as storage from "../../storage/index.js";
+import { readLifecycle, updateLifecycle } from "../../storage/lifecycle-file.js";
 import { retiredDirectory, swapFile } from "../directory/places.js";
-import type { RejoinIntent } from "../start-orders.js";
 import { mountPointOf, stagingPlace } from "../volumes/mounts.js";
 import { PrepareError } from "./errors.js";
-import { isHalfClone, readJournal } from "./journal.js";
 import { restoreNodeFiles } from "./node-files.js";
 import type { SavedNode } from "./saved-node.js";
-import { abandonRejoin, writeIntent, writeLayout } from "./state.js";
+import { isHalfClone, removeRejoinFiles } from "./state.js";
 
 /**
  * How long to wait for the state directory's lock. An earlier agent exits within seconds once its data directory is
@@ -26,7 +27,7 @@ const signsOfData = ["PG_VERSION", "base", "global", "setup.unfinished", "setup.
 export function isEmptied({ pgdata, stateDir }: SavedNode): boolean {
   if (signsOfData.some((name) => existsSync(join(pgdata, name))) || existsSync(swapFile(pgdata))) return false;
   if (isHalfClone(pgdata)) return false;
-  if (readJournal(stateDir) === null) return true;
+  if (readLifecycle(stateDir).journal === undefined) return true;
   // With a journal, the directory counts as emptied only if the configuration and staged data are gone too. A rejoin or
   // swap also removes the data, but keeps those. The journal itself survives in a separate state directory.
   return ![join(pgdata, "postgresql.auto.conf"), join(stagingPlace(pgdata), "staging"), retiredDirectory(pgdata)].some(
@@ -78,10 +79,10 @@ export async function requestReclone(node: SavedNode, intent: RejoinIntent): Pro
     }
     // The node no longer vouches for WAL that it has confirmed, until it has replayed the marker.
     await storage.writeNodeState(stateDir, { ...state, rejoin: intent.token });
-    abandonRejoin(stateDir);
+    await updateLifecycle(stateDir, withoutRejoin);
+    removeRejoinFiles(stateDir);
     restoreNodeFiles(pgdata, node.files);
-    writeLayout(stateDir, node.layout);
-    writeIntent(stateDir, intent);
+    await updateLifecycle(stateDir, (record) => ({ ...record, layout: node.layout, order: intent }));
   } finally {
     await lock.release();
   }

@@ -8,7 +8,6 @@ export class PrepareError extends Error {
       | "PREPARE_NO_STATE_DIRECTORY"
       | "PREPARE_LOCKED"
       | "PREPARE_SERVER_RUNNING"
-      | "PREPARE_BAD_INTENT"
       | "PREPARE_BAD_PHASE"
       | "PREPARE_SOURCE_NOT_READY"
       | "PREPARE_CLONE_PENDING"

@@ -1,35 +1,21 @@
-/**
- * `pg_replica prepare` runs before every start of the server. If the agent has requested a rejoin, it brings the data
- * directory back onto the primary's history. It can be killed at any point and resumes from the recorded phase:
- *
- *   recover   crash recovery runs in place
- *   move-out  PostgreSQL's own entries move to pg_replica/staging
- *   ready     the data is staged and unchanged
- *   rewind    pg_rewind runs on the shadow directory; repeated if rejoin.rewind exists, otherwise replaced by a re-clone
- *   apply     the finished rewind is carried over to the staged data
- *   rebuild   the old data is being deleted or is gone; the re-clone starts again
- *   move-in   a complete data directory moves back
- *
- * Up to `ready`, a rejoin that cannot proceed is given up and the server starts with its old data. From `move-out` until
- * the end of `move-in`, PGDATA has no PG_VERSION, so PostgreSQL refuses to start in it.
- */
+/** `pg_replica prepare` runs before every start of the server. It carries out any pending rejoin, and makes the data fit to start. */
 
 import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isUserSlot } from "../../control/retention/slot-rules.js";
-import { isUnable } from "../../control/values/unable.js";
-import { removeFileDurably } from "../../storage/durable-file.js";
+import type { RejoinIntent } from "../../lifecycle/order.js";
+import { isRejoinPending } from "../../lifecycle/record.js";
 import { isFullDisk } from "../../storage/errors.js";
+import { readLifecycle } from "../../storage/lifecycle-file.js";
 import { leaveArchiveBeforeStart, readsUpstreamArchive } from "../config/restore-command.js";
 import { fixedEntry } from "../directory/entries.js";
 import { ControlFileError } from "../formats/control-file.js";
 import { isSegmentName, timelineOf } from "../formats/wal-chain.js";
 import { serversIn } from "../os/processes.js";
 import { isServerRunning } from "../server/postmaster.js";
-import { keepsDataUpTo, type RejoinIntent } from "../start-orders.js";
 import { resetBackgroundArchiving } from "../wal/background-transfers.js";
-import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
+import { removeLaterHistories } from "../wal/chosen-timeline.js";
 import { makeRoomToStart } from "../wal/room-to-start.js";
 import { extendShortSegments } from "../wal/short-segments.js";
 import { completeForkSegments } from "../wal/switch-segment.js";
@@ -37,17 +23,16 @@ import { correctHistory } from "../wal/timeline-history.js";
 import { keepLeftovers } from "./archive.js";
 import { refuseReturnedData } from "./consent.js";
 import { PrepareError } from "./errors.js";
-import { isHalfClone, type PhaseName, readPhase } from "./journal.js";
-import { keepDivergedWal, pruneDivergedWal, releaseKeptWal } from "./keep-wal.js";
+import { pruneDivergedWal, releaseKeptWal } from "./keep-wal.js";
 import { acquireToolLock } from "./lock.js";
+import { operationsOf } from "./operations.js";
 import { clearDeadServer } from "./orphans.js";
-import { reclone } from "./reclone.js";
-import { recoverAndMoveOut } from "./recover.js";
 import { Rejoin } from "./rejoin.js";
-import { applyRewind, rewind } from "./rewind.js";
-import { leaveNote, noteOwnCheckpoint, readIntent } from "./state.js";
+import { isHalfClone, noteOwnCheckpoint } from "./state.js";
 import type { Assistant, PrepareOptions, PrepareOutcome } from "./types.js";
 import { copyWalGuard } from "./wal-guard.js";
+
+const nothingPending: PrepareOutcome = { action: "none", why: "no rejoin is pending", sourceNode: null };
 
 /** @throws PrepareError, ToolError or an I/O error; in every case the next run resumes from the recorded phase */
 export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> {
@@ -58,24 +43,27 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
   await clearDeadServer(pgdata, (text) => options.log("warning", text), options.readSetting);
   if (!isServerRunning(pgdata)) await resetBackgroundArchiving(pgdata);
   noteOwnCheckpoint(pgdata, stateDir);
-  if (!isRejoinPending(stateDir)) await makeRoomToStart({ pgdata, stateDir, log: options.log });
+  const isPending = isRejoinPending(readLifecycle(stateDir));
+  if (!isPending) await makeRoomToStart({ pgdata, stateDir, log: options.log });
   await pruneDivergedWal({ pgdata, stateDir, log: options.log });
   await repairWal(pgdata, options.log);
-  if (!isRejoinPending(stateDir)) {
+  if (!isPending) {
     checkDataDirectory(pgdata);
     if (!isServerRunning(pgdata)) await keepLeftovers({ ...options, pgdata });
-    return { action: "none", why: "no rejoin is pending", sourceNode: null };
+    return nothingPending;
   }
   const lock = await acquireToolLock(stateDir, (message) => options.log("warning", message));
   let assistant: Assistant | undefined;
   try {
     // Read again: the run that had the lock before may have finished.
-    if (isRejoinPending(stateDir)) assistant = options.assist?.(stateDir);
+    const record = readLifecycle(stateDir);
+    if (!isRejoinPending(record)) return nothingPending;
+    assistant = options.assist?.(stateDir);
     const onProgress: PrepareOptions["onProgress"] = (step, progress) => {
       assistant?.tell(progress);
       options.onProgress?.(step, progress);
     };
-    return await runPhases(new Rejoin({ ...options, onProgress }, pgdata, stateDir, lock));
+    return await carryOut(new Rejoin({ ...options, onProgress }, pgdata, stateDir, lock, record));
   } catch (error) {
     await releaseKeptWal(error, { pgdata, stateDir, log: options.log });
     if (!isFullDisk(error)) throw error;
@@ -164,54 +152,34 @@ function refuseFixedEntries(pgdata: string): void {
   throw new PrepareError("PREPARE_MOUNT_POINT", message);
 }
 
-async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
-  // Read again: the run that had the lock before us may have finished.
-  const found = readPhase(rejoin.stateDir);
-  const intent = readIntent(rejoin.stateDir);
-  if (found?.phase === "move-in") {
-    rejoin.phase = found;
-    await waitForServerToEnd(rejoin);
-    rejoin.moveIn();
-    if (found.kept === "given-up")
-      return { action: "given-up", why: "an earlier run abandoned the rejoin", sourceNode: null };
-    return { action: "finished", why: "the directory was complete", sourceNode: null };
-  }
-  if (intent === null) {
-    if (found === null) return { action: "none", why: "no rejoin is pending", sourceNode: null };
-    const message = `a rejoin was interrupted in phase "${found.phase}", but rejoin.json is missing from ${rejoin.stateDir}: restore the file, or move the data directory aside and join again`;
-    throw new PrepareError("PREPARE_BAD_INTENT", message);
-  }
+async function carryOut(rejoin: Rejoin): Promise<PrepareOutcome> {
+  const { pgdata, journal, record, options } = rejoin;
+  const intent = record.order;
   await waitForServerToEnd(rejoin);
-  refuseReturnedData(rejoin.pgdata, intent);
-  rejoin.why = intent.why;
-  rejoin.newMajor = intent.major;
-  if (found === null && rejoin.options.isEmptied) {
-    refuseFixedEntries(rejoin.pgdata);
-    rejoin.enter("rebuild");
-  } else if (found === null) {
-    checkDataDirectory(rejoin.pgdata);
-    refuseFixedEntries(rejoin.pgdata);
-    rejoin.info(`rejoin: ${intent.method} (${intent.why})`);
-    logSlots(rejoin);
-    const server = { ...rejoin.options, pgdata: rejoin.pgdata };
-    // Skip the leftover WAL after an upgrade, because the archive is then that of another database.
-    if ((intent.major ?? rejoin.major()) === rejoin.major()) await keepLeftovers(server);
-    await leaveArchiveBeforeStart(server);
-  } else {
-    rejoin.phase = found;
+  if (intent !== undefined && journal?.phase !== "move-in") {
+    refuseReturnedData(pgdata, intent);
+    if (journal === null) await begin(rejoin, intent);
+    else rejoin.info(`rejoin: continuing in phase "${journal.phase}" (${intent.why})`);
     rejoin.reuniteData();
-    rejoin.info(`rejoin: continuing in phase "${found.phase}" (${intent.why})`);
   }
-  try {
-    const outcome = await converge(rejoin, intent, found?.phase ?? null);
-    if (rejoin.primary !== null && !intent.inStandbyCluster)
-      await copyWalGuard(rejoin.primary.dsn, rejoin.pgdata, (text) => rejoin.info(text));
-    return outcome;
-  } catch (error) {
-    const noSource = error instanceof PrepareError && error.code === "PREPARE_SOURCE_NOT_READY";
-    if (!noSource || !rejoin.isIntact()) throw error;
-    return giveUp(rejoin, error.message);
-  }
+  await rejoin.run(operationsOf(rejoin));
+  const isGivenUp = rejoin.outcome.action === "given-up";
+  options.onStep?.(isGivenUp ? "given-up" : "done");
+  if (!isGivenUp && rejoin.primary !== null && !intent?.inStandbyCluster)
+    await copyWalGuard(rejoin.primary.dsn, pgdata, (text) => rejoin.info(text));
+  return rejoin.outcome;
+}
+
+async function begin(rejoin: Rejoin, intent: RejoinIntent): Promise<void> {
+  const { pgdata, options } = rejoin;
+  if (!options.isEmptied) checkDataDirectory(pgdata);
+  refuseFixedEntries(pgdata);
+  if (options.isEmptied) return rejoin.enter("rebuild");
+  rejoin.info(`rejoin: ${intent.method} (${intent.why})`);
+  logSlots(rejoin);
+  // Skip the leftover WAL after an upgrade, because the archive is then that of another database.
+  if ((intent.major ?? rejoin.major()) === rejoin.major()) await keepLeftovers({ ...options, pgdata });
+  await leaveArchiveBeforeStart({ ...options, pgdata });
 }
 
 function logSlots(rejoin: Rejoin): void {
@@ -219,61 +187,6 @@ function logSlots(rejoin: Rejoin): void {
   const names = (existsSync(directory) ? readdirSync(directory) : []).filter(isUserSlot).join(", ");
   if (names !== "")
     rejoin.info(`the rejoin removes these replication slots, and restores those that the primary has: ${names}`);
-}
-
-/** Lets the server start with its old data, because an election may need its WAL position. */
-function giveUp(rejoin: Rejoin, why: string): PrepareOutcome {
-  rejoin.options.log("warning", `postponing the rejoin: ${why}`);
-  rejoin.keepData("given-up");
-  rejoin.step("given-up");
-  return { action: "given-up", why, sourceNode: null };
-}
-
-/**
- * True if the node has no WAL after `unpromotedOn`, and so needs no rewind. A promotion creates a segment of the new
- * timeline before it writes any WAL. If there is no such segment, this also removes the history files of later
- * timelines, so that the server does not follow them.
- */
-function wasNeverPromoted(rejoin: Rejoin, intent: RejoinIntent): boolean {
-  const unpromotedOn = keepsDataUpTo(intent);
-  if (unpromotedOn === null) return false;
-  const control = rejoin.readControl(rejoin.pgdata);
-  if (isUnable(control)) return false;
-  const wasInRecovery = control.state === "shut down in recovery" || control.state === "in archive recovery";
-  return wasInRecovery && removeLaterHistories(rejoin.pgdata, unpromotedOn);
-}
-
-/** Returns false, and removes nothing, if a later timeline has WAL. */
-function removeLaterHistories(pgdata: string, timeline: number): boolean {
-  const directory = join(pgdata, "pg_wal");
-  const later = readdirSync(directory).filter((name) => timelineOf(name) > timeline);
-  if (later.some((name) => !name.endsWith(".history"))) return false;
-  if (later.length > 0) forgetChosenTimeline(pgdata);
-  for (const name of later) removeFileDurably(join(directory, name));
-  return true;
-}
-
-async function converge(rejoin: Rejoin, intent: RejoinIntent, found: PhaseName | null): Promise<PrepareOutcome> {
-  if (found === null && wasNeverPromoted(rejoin, intent)) {
-    rejoin.info("this server was never promoted, so it has not diverged from the primary");
-    leaveNote(rejoin.stateDir, "unchanged");
-    return { action: "unchanged", why: rejoin.why, sourceNode: null };
-  }
-  if (found === "apply" && existsSync(rejoin.shadow.path)) {
-    applyRewind(rejoin);
-    return { action: "finished", why: "the rewind was complete", sourceNode: null };
-  }
-  if (found === "rebuild") return reclone(rejoin, intent, "a re-clone was interrupted");
-  if (intent.method === "rebuild") return reclone(rejoin, intent, intent.why);
-  rejoin.removeScratch();
-  if (found === null || found === "recover" || found === "move-out") {
-    // Change nothing until there is a server to rejoin from. Crash recovery ends with a checkpoint, which removes WAL.
-    await keepDivergedWal(rejoin, intent, await rejoin.findSource(intent));
-    const problem = await recoverAndMoveOut(rejoin, intent);
-    if (problem !== null) return reclone(rejoin, intent, problem);
-  }
-  const result = await rewind(rejoin, intent);
-  return isUnable(result) ? reclone(rejoin, intent, result.why) : result;
 }
 
 async function waitForServerToEnd(rejoin: Rejoin): Promise<void> {
@@ -287,9 +200,4 @@ async function waitForServerToEnd(rejoin: Rejoin): Promise<void> {
     }
     await sleep(100);
   }
-}
-
-/** True if a rejoin was requested or interrupted. */
-export function isRejoinPending(stateDir: string): boolean {
-  return readPhase(stateDir) !== null || readIntent(stateDir) !== null;
 }

@@ -1,8 +1,9 @@
 /** The space that a re-clone gains by replacing a node's data. */
 import { join } from "node:path";
+import type { Layout } from "../../lifecycle/record.js";
 import { Deadline } from "../deadline.js";
 import { ownEntries } from "../directory/entries.js";
-import { type Layout, surveyLayout } from "../directory/layout.js";
+import { surveyLayout } from "../directory/layout.js";
 import { dataMajor } from "../formats/versions.js";
 import { expiringCopies } from "../wal/diverged-wal.js";
 import { Room } from "./room.js";

@@ -20,7 +20,6 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { isDeepStrictEqual } from "node:util";
 import { describeError } from "../../control/errors.js";
 import {
   type CloneRequest,
@@ -30,12 +29,15 @@ import {
   describeCloneSource,
 } from "../../control/server/clone-source.js";
 import { isUnable } from "../../control/values/unable.js";
+import type { RejoinIntent } from "../../lifecycle/order.js";
+import { type Layout, wasPostponed, without } from "../../lifecycle/record.js";
+import { removeFileDurably } from "../../storage/durable-file.js";
 import { errorCode } from "../../storage/errors.js";
 import { deleteEntries, makeDirectory, moveIn, ownEntries } from "../directory/entries.js";
-import { type Layout, surveyLayout } from "../directory/layout.js";
+import { surveyLayout } from "../directory/layout.js";
 import { removeDataIn } from "../directory/strays.js";
 import { DamagedPagesError, runBaseBackup, ToolError } from "../server/tools.js";
-import { damageAcceptedFile, type RejoinIntent } from "../start-orders.js";
+import { damageAcceptedFile } from "../state-files.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { runTrialBackup, whyNotClonable } from "./clone-check.js";
 import { type DoubtfulDatabase, findDoubtful, recordDoubtful } from "./doubtful-databases.js";
@@ -48,16 +50,7 @@ import { cloneRepository } from "./repository.js";
 import { NoRoomError, Room } from "./room.js";
 import type { Source } from "./source.js";
 import { emptySpaces, incoming, settleVolume, spaceMapping } from "./spaces.js";
-import {
-  forgetDamagedSource,
-  isDamageAccepted,
-  noteDamagedSource,
-  notePostponed,
-  readLayout,
-  wasPostponed,
-  writeLayout,
-} from "./state.js";
-import type { PrepareOutcome } from "./types.js";
+import { isDamageAccepted } from "./state.js";
 
 const pollMs = 2000;
 /**
@@ -85,11 +78,12 @@ interface Method {
 /** A method that has succeeded, and the databases that may be wrong because they were copied or moved during the backup. */
 type Cloned = Method & { readonly doubtful: readonly DoubtfulDatabase[] };
 
-export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: string): Promise<PrepareOutcome> {
+/** Resolves with the name of what was cloned, once the clone is complete and the old data is gone. */
+export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: string): Promise<string> {
   let intent = asked;
   rejoin.removeScratch();
   // After a failed clone, also check that the source can read all of its files.
-  const check = { isStopped: true, files: wasPostponed(rejoin.stateDir, intent.token, "copy-failed") };
+  const check = { isStopped: true, files: wasPostponed(rejoin.record, intent.token, "copy-failed") };
   const { readSetting = async () => "" } = rejoin.options;
   const command = await readSetting("pg_replica.clone_command");
   const cloneFrom = (await readSetting("pg_replica.clone_from")).toLowerCase();
@@ -103,7 +97,7 @@ export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: strin
       isPreferred: cloneFrom === "repository",
       isBegun: existsSync(rejoin.resumable),
     },
-    isRetry: intent.unfinished !== undefined || (rejoin.phase.phase === "rebuild" && !rejoin.options.isEmptied),
+    isRetry: intent.unfinished !== undefined || (rejoin.journal?.phase === "rebuild" && !rejoin.options.isEmptied),
   };
   let isRefused = false;
   const whyNot = async ({ node, dsn }: Pick<Source, "node" | "dsn">) => {
@@ -111,11 +105,11 @@ export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: strin
     isRefused = why !== null;
     return isRefused ? `it cannot be cloned: ${why}` : null;
   };
-  const source = await rejoin.findSource(intent, whyNot).catch((error: unknown) => {
-    if (isRefused && rejoin.isIntact()) notePostponed(rejoin.stateDir, intent.token, "copy-failed");
+  const source = await rejoin.findSource(intent, whyNot).catch(async (error: unknown) => {
+    if (isRefused && rejoin.isIntact()) await rejoin.notePostponed(intent, "copy-failed");
     throw error;
   });
-  forgetDamagedSource(rejoin.stateDir, source.node);
+  if (rejoin.record.damagedSource !== source.node) await forgetDamagedSource(rejoin);
   if (isDamageAccepted(rejoin.stateDir)) intent = { ...asked, isRequested: true };
   await requireClearance(rejoin, intent, source, reason);
   rejoin.options.log("warning", `full copy: ${reason.replace(/\s*\n\s*/g, " ")}`);
@@ -143,8 +137,8 @@ export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: strin
       await awaitDecision(rejoin, intent, source, error);
       return reclone(rejoin, asked, reason);
     }
-    notePostponed(rejoin.stateDir, intent.token, "copy-failed");
-    if (isDamaged) notePostponed(rejoin.stateDir, intent.token, "source-damaged");
+    await rejoin.notePostponed(intent, "copy-failed");
+    if (isDamaged) await rejoin.notePostponed(intent, "source-damaged");
     const from = describeCloneSource(intent.cloneSource, cloneRepository(rejoin.pgdata) !== null);
     const what = intent.cloneSource === undefined ? source.node : `from ${from}`;
     const message = `could not clone ${what}, so this node keeps its data: ${describeError(error)}`;
@@ -157,10 +151,13 @@ export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: strin
     settle(join("pg_tblspc", oid), layout.tablespaces[oid] as string);
   if (layout.walDirectory !== null) settle("pg_wal", layout.walDirectory);
   leaveCopiedWalToItsSource(rejoin.stagingNew);
-  rejoin.enter("move-in", "staging.new");
-  rejoin.moveIn();
-  const why = reason === rejoin.why ? reason : `${rejoin.why}; full copy: ${reason}`;
-  return { action: "rebuilt", why, sourceNode: used.name };
+  return used.name;
+}
+
+/** The operator's consent was given for that source only. */
+async function forgetDamagedSource(rejoin: Rejoin): Promise<void> {
+  removeFileDurably(join(rejoin.stateDir, damageAcceptedFile));
+  await rejoin.update((record) => without(record, "damagedSource"));
 }
 
 /**
@@ -171,7 +168,7 @@ async function awaitDecision(rejoin: Rejoin, intent: RejoinIntent, source: Sourc
   const { stateDir, options } = rejoin;
   const message = `cannot clone ${source.node}, because ${error.message}`;
   const ways = `Switch over to a sound standby, or repair these pages and restart this node. To copy them as they are, run "pg_replica reinit ${intent.node ?? "NODE"}", or create the file "${join(stateDir, damageAcceptedFile)}" if that cannot reach this node.`;
-  noteDamagedSource(stateDir, source.node);
+  await rejoin.update((record) => ({ ...record, damagedSource: source.node }));
   options.log("warning", `${message}. ${ways}`);
   const deadline = performance.now() + (options.sourceDeadlineMs ?? retryDamagedMs);
   while (!isDamageAccepted(stateDir) && (await rejoin.findSource(intent)).node === source.node) {
@@ -188,7 +185,7 @@ async function requireClearance(rejoin: Rejoin, intent: RejoinIntent, source: So
   if (!rejoin.isIntact()) return;
   const lacksTurn = intent.copyNeedsTurn && (await findStandbys(rejoin, intent, source)).length === 0;
   if (!lacksTurn && !intent.copyNeedsChecks) return;
-  notePostponed(rejoin.stateDir, intent.token, "copy-failed");
+  await rejoin.notePostponed(intent, "copy-failed");
   const duty = lacksTurn ? "take turns with the other standbys" : `first learn whether ${source.node} is sound`;
   throw new PrepareError("PREPARE_SOURCE_NOT_READY", `this node needs a re-clone, and must ${duty}: ${reason}`);
 }
@@ -244,13 +241,12 @@ async function cloneFromFirst(
 }
 
 async function planLayout(rejoin: Rejoin, source: Source): Promise<Layout> {
-  const recorded = readLayout(rejoin.stateDir);
+  const recorded = rejoin.record.layout;
   // Survey PGDATA if the old data has not been moved out of it, or if there is no record.
-  const isInPlace = recorded === null || rejoin.phase.phase === "recover";
+  const isInPlace = recorded === undefined || (rejoin.journal?.phase ?? "recover") === "recover";
   const before = isInPlace ? surveyLayout(rejoin.pgdata, rejoin.major()) : recorded;
   const layout = { ...before, tablespaces: await rejoin.placeSpaces(source, before) };
-  // Avoid a needless write, because the disk may be full.
-  if (!isDeepStrictEqual(layout, recorded)) writeLayout(rejoin.stateDir, layout);
+  await rejoin.update((record) => ({ ...record, layout }));
   return layout;
 }
 
@@ -268,7 +264,7 @@ async function cloneWith(
   const fitsBeside = rejoin.isRecoverable() && !method.isInPlace && room.isAmple;
   if (fitsBeside && (await cloneBesideOldData(rejoin, method))) {
     const doubtful = await examine();
-    deleteOldData(rejoin, layout);
+    await deleteOldData(rejoin, layout);
     return doubtful;
   }
   await requireRoom(rejoin, method, layout, room);
@@ -285,7 +281,7 @@ async function cloneWith(
       intent.isRequested,
     );
   }
-  deleteOldData(rejoin, layout);
+  await deleteOldData(rejoin, layout);
   await method.run();
   return examine();
 }
@@ -335,8 +331,8 @@ async function requireRoom(rejoin: Rejoin, method: Method, layout: Layout, room:
   }
 }
 
-function deleteOldData(rejoin: Rejoin, layout: Layout): void {
-  if (rejoin.phase.phase !== "rebuild") rejoin.enter("rebuild");
+async function deleteOldData(rejoin: Rejoin, layout: Layout): Promise<void> {
+  if (rejoin.journal?.phase !== "rebuild") await rejoin.enter("rebuild");
   deleteEntries(rejoin.pgdata, "replicated");
   deleteEntries(rejoin.staging, "replicated");
   // Move back what is left, which is only the directories that hold stray files.

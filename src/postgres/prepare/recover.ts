@@ -1,34 +1,28 @@
-/** Brings a stopped server to the clean shutdown that pg_rewind requires, and stages its data. */
+/** Brings a stopped server to the clean shutdown that pg_rewind requires. */
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isUnable } from "../../control/values/unable.js";
+import type { RejoinIntent } from "../../lifecycle/order.js";
 import { markDurably, removeFileSync, replaceFileDurably } from "../../storage/durable-file.js";
 import { lastConfigFile } from "../config/settings.js";
-import { isThere, makeDirectory, makeLinksAbsolute, moveOut } from "../directory/entries.js";
+import { isThere, makeLinksAbsolute } from "../directory/entries.js";
 import { surveyLayout } from "../directory/layout.js";
 import type { ControlFileDetails } from "../formats/control-file.js";
 import { runSingleUserRecovery, ToolError } from "../server/tools.js";
-import type { RejoinIntent } from "../start-orders.js";
 import { filesAhead } from "../wal/pages-ahead.js";
 import { PrepareError } from "./errors.js";
 import type { Rejoin } from "./rejoin.js";
-import { writeLayout } from "./state.js";
 
-/** Returns null when the data is staged, or the reason why it cannot be rewound. */
-export async function recoverAndMoveOut(rejoin: Rejoin, intent: RejoinIntent): Promise<string | null> {
-  if (isThere(join(rejoin.pgdata, "PG_VERSION"))) {
-    rejoin.enter("recover");
-    const problem = await recover(rejoin, intent);
-    if (problem !== null) return problem;
-    makeLinksAbsolute(rejoin.pgdata);
-    writeLayout(rejoin.stateDir, surveyLayout(rejoin.pgdata, rejoin.major()));
-    rejoin.enter("move-out");
-  }
-  makeDirectory(rejoin.staging);
-  moveOut(rejoin.pgdata, rejoin.staging, (name) => rejoin.step(`move-out:${name}`));
-  rejoin.enter("ready");
+/** Returns null when the data is ready to be staged, or the reason why it cannot be rewound. */
+export async function recoverInPlace(rejoin: Rejoin, intent: RejoinIntent): Promise<string | null> {
+  await rejoin.enter("recover");
+  const problem = await recover(rejoin, intent);
+  if (problem !== null) return problem;
+  makeLinksAbsolute(rejoin.pgdata);
+  const layout = surveyLayout(rejoin.pgdata, rejoin.major());
+  await rejoin.update((record) => ({ ...record, layout }));
   return null;
 }
 
@@ -42,12 +36,15 @@ async function recover(rejoin: Rejoin, intent: RejoinIntent): Promise<string | n
   if (before.state === "in archive recovery" || (rejoin.major() < 15 && before.minRecoveryPoint !== "0/0")) {
     // Single-user recovery of a standby would write a checkpoint at the end of the received WAL. If that is before the
     // divergence, pg_rewind takes it for a common checkpoint. Starting and stopping the server as a standby writes no WAL.
-    rejoin.postponeOnce(intent, "unclean", "this standby did not stop cleanly and must be restarted before a rewind");
+    await rejoin.postponeOnce(
+      intent,
+      "unclean",
+      "this standby did not stop cleanly and must be restarted before a rewind",
+    );
     return "this standby did not stop cleanly twice in a row";
   }
   // This must be on disk before the server writes WAL.
-  rejoin.phase = { ...rejoin.phase, recovered: true };
-  rejoin.enter("recover");
+  await rejoin.enter("recover", { recovered: true });
   rejoin.info(`crash recovery (the server was ${before.state})`);
   // Single-user mode refuses to run as a standby.
   removeFileSync(join(rejoin.pgdata, "standby.signal"));

@@ -3,37 +3,45 @@
 import { existsSync } from "node:fs";
 import { basename, join } from "node:path";
 import { type Unable, unable } from "../../control/values/unable.js";
+import type { RejoinIntent } from "../../lifecycle/order.js";
+import {
+  isIntact,
+  type Layout,
+  type Lifecycle,
+  type Postponement,
+  postponed,
+  type RejoinJournal,
+  wasPostponed,
+} from "../../lifecycle/record.js";
+import { Repair } from "../../lifecycle/repair.js";
 import { removeTreeSync } from "../../storage/deletion.js";
+import { updateLifecycle } from "../../storage/lifecycle-file.js";
 import { ownEntries } from "../directory/entries.js";
-import type { Layout } from "../directory/layout.js";
 import { removeDataIn } from "../directory/strays.js";
 import { type ControlFileDetails, ControlFileError, readControlFile } from "../formats/control-file.js";
 import { dataMajor } from "../formats/versions.js";
 import type { Bytes, ToolOptions } from "../server/tools.js";
-import type { RejoinIntent } from "../start-orders.js";
 import { stagingPlace } from "../volumes/mounts.js";
 import { forgetTablespaceRecords } from "../volumes/records.js";
 import { PrepareError } from "./errors.js";
 import { installData } from "./install.js";
-import { type Kept, type Phase, type PhaseName, readPhase, writeJournal } from "./journal.js";
 import type { ToolLock } from "./lock.js";
 import { Shadow } from "./shadow.js";
 import { findSource, type Source, type SourceRequest, seesInSpace } from "./source.js";
 import { placeSpaces, removeIncoming } from "./spaces.js";
-import { clearState, hasRewindRecord, notePostponed, type Postponement, readLayout, wasPostponed } from "./state.js";
-import type { PrepareOptions, ProgressStep } from "./types.js";
+import { hasRewindRecord } from "./state.js";
+import type { PrepareOptions, PrepareOutcome, ProgressStep } from "./types.js";
 
-export class Rejoin {
+export class Rejoin extends Repair {
   readonly staging: string;
   readonly stagingNew: string;
   /** An unfinished clone from the backup repository. Unlike other scratch files, it outlasts a killed `prepare`. */
   readonly resumable: string;
   readonly shadow: Shadow;
   readonly tool: ToolOptions & { readonly lockFd: number };
-  phase: Phase;
-  why = "";
   /** `RejoinIntent.major`. */
-  newMajor: number | undefined;
+  readonly newMajor: number | undefined;
+  outcome: PrepareOutcome;
   /** The last result of `findSource`. */
   primary: Source | null = null;
 
@@ -42,60 +50,60 @@ export class Rejoin {
     readonly pgdata: string,
     readonly stateDir: string,
     lock: ToolLock,
+    record: Lifecycle,
   ) {
+    super(
+      record,
+      (change) => updateLifecycle(stateDir, change),
+      (phase) => options.onStep?.(`phase:${phase}`),
+    );
     const place = stagingPlace(pgdata);
     this.staging = join(place, "staging");
     this.stagingNew = join(place, "staging.new");
     this.resumable = join(place, "staging.backup");
     this.shadow = new Shadow(pgdata, this.staging, () => this.layout().major);
     this.tool = { bindir: options.bindir, lockFd: lock.fd };
-    this.phase = { format: 1, kind: "rejoin", phase: "recover", from: null, recovered: false };
+    this.newMajor = record.order?.major;
+    this.outcome =
+      this.journal?.kept === "given-up"
+        ? { action: "given-up", why: "an earlier run abandoned the rejoin", sourceNode: null }
+        : { action: "finished", why: "an earlier run had done the work", sourceNode: null };
   }
 
-  /** True if the node's data is unchanged, in PGDATA or in the staging directory. */
   isIntact(): boolean {
-    return ["recover", "move-out", "ready"].includes(this.phase.phase);
+    return isIntact(this.record);
   }
 
   /** True if the data is intact or a rewind of it can be repeated. */
   isRecoverable(): boolean {
-    return this.isIntact() || (this.phase.phase === "rewind" && hasRewindRecord(this.stateDir));
+    return this.isIntact() || (this.journal?.phase === "rewind" && hasRewindRecord(this.stateDir));
   }
 
   /**
    * Throws to postpone the rejoin, so that the agent requests it again. Returns if it was already postponed for this
    * reason.
    */
-  postponeOnce({ token }: RejoinIntent, reason: Postponement, message: string): void {
-    if (wasPostponed(this.stateDir, token, reason)) return;
-    notePostponed(this.stateDir, token, reason);
+  async postponeOnce(intent: RejoinIntent, reason: Postponement, message: string): Promise<void> {
+    if (wasPostponed(this.record, intent.token, reason)) return;
+    await this.notePostponed(intent, reason);
     throw new PrepareError("PREPARE_SOURCE_NOT_READY", message);
+  }
+
+  notePostponed({ token }: RejoinIntent, reason: Postponement): Promise<void> {
+    return this.update((record) => postponed(record, token, reason));
   }
 
   /** Returns the databases that a rewind has borrowed to the staged directory. */
   reuniteData(): void {
-    if (this.phase.phase === "rewind") this.shadow.giveBack();
-  }
-
-  /** Ends the rejoin with the data that the node had. */
-  keepData(kept: Kept): void {
-    this.removeScratch();
-    this.removeResumable();
-    if (readPhase(this.stateDir) === null) {
-      clearState(this.stateDir, kept, () => {});
-      return;
-    }
-    this.phase = { ...this.phase, kept };
-    this.enter("move-in", "staging");
-    this.moveIn();
+    if (this.journal?.phase === "rewind") this.shadow.giveBack();
   }
 
   /** Removes the shadow directory and any unfinished clone. */
   removeScratch(): void {
     this.shadow.remove();
     removeTreeSync(this.stagingNew, "own");
-    const layout = readLayout(this.stateDir);
-    if (layout !== null) removeIncoming(this.pgdata, layout);
+    const { layout } = this.record;
+    if (layout !== undefined) removeIncoming(this.pgdata, layout);
   }
 
   removeResumable(): void {
@@ -108,21 +116,18 @@ export class Rejoin {
     return placeSpaces(this.pgdata, layout, { tablespaces, sees }, this.newMajor);
   }
 
-  moveIn(): void {
+  moveIn({ from: name, kept }: RejoinJournal): void {
     this.shadow.remove();
-    const from = this.phase.from === "staging.new" ? this.stagingNew : this.staging;
-    const { kept } = this.phase;
+    const from = name === "staging.new" ? this.stagingNew : this.staging;
     // Remove the replication slots, which may point into diverged WAL. The agent creates them again.
     const slots = join(from, "pg_replslot");
     if (kept !== "given-up" && existsSync(slots)) removeDataIn(slots, "replicated");
-    installData(this.pgdata, from, ownEntries, (name) => this.step(name));
+    installData(this.pgdata, from, ownEntries, (step) => this.step(step));
     removeTreeSync(this.staging, "replicated");
     removeTreeSync(this.stagingNew, "own");
     this.removeResumable();
     if (from === this.stagingNew) forgetTablespaceRecords(this.stateDir);
     this.step("staging-removed");
-    clearState(this.stateDir, kept, (name) => this.step(name));
-    this.step("done");
     this.info("the data directory is ready to start as a standby");
   }
 
@@ -144,9 +149,8 @@ export class Rejoin {
   }
 
   layout(): Layout {
-    const layout = readLayout(this.stateDir);
-    if (layout !== null) return layout;
-    const message = `${join(this.stateDir, "rejoin.layout")} is missing in phase "${this.phase.phase}": the locations of the tablespaces and pg_wal are unknown`;
+    if (this.record.layout !== undefined) return this.record.layout;
+    const message = `the locations of the tablespaces and pg_wal are not recorded in ${this.stateDir}`;
     throw new PrepareError("PREPARE_BAD_PHASE", message);
   }
 
@@ -158,11 +162,6 @@ export class Rejoin {
       if (error instanceof ControlFileError) return unable(error.message);
       throw error;
     }
-  }
-
-  enter(phase: PhaseName, from: Phase["from"] = null): void {
-    this.phase = { ...this.phase, phase, from };
-    writeJournal(this.stateDir, this.phase, this.options.onStep);
   }
 
   progress(step: ProgressStep): (progress: Bytes) => void {

@@ -1,8 +1,8 @@
 /** The clone source "repository", which an optional feature provides. */
 
 import { Seam } from "../../control/values/seam.js";
-import type { Layout } from "../directory/layout.js";
-import type { RejoinIntent } from "../start-orders.js";
+import type { RejoinIntent } from "../../lifecycle/order.js";
+import type { Layout } from "../../lifecycle/record.js";
 import type { Rejoin } from "./rejoin.js";
 import type { Source } from "./source.js";
 

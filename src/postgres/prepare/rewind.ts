@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { isUnable, type Unable, unable } from "../../control/values/unable.js";
+import type { RejoinIntent } from "../../lifecycle/order.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
 import { availableBytes } from "../../storage/free-space.js";
@@ -13,7 +14,6 @@ import { surveyLayout } from "../directory/layout.js";
 import type { ControlFileDetails } from "../formats/control-file.js";
 import { historyForks, isInHistory, timelineName } from "../formats/wal-chain.js";
 import { runRewind, syncDataDirectory, ToolError } from "../server/tools.js";
-import type { RejoinIntent } from "../start-orders.js";
 import { withoutUnreached } from "../wal/timeline-history.js";
 import { findDivergence, type Lineage } from "./divergence.js";
 import { PrepareError } from "./errors.js";
@@ -25,7 +25,6 @@ import { checkUnchangedWal, completeRewoundWal, findGap } from "./rewind-wal.js"
 import { connected, readSourceWal, type Source, type SourceWal } from "./source.js";
 import { findExtraFiles, replaceFileList, versionDirectorySql } from "./source-files.js";
 import { readRewindRecord, removeRewindRecord, writeRewindRecord } from "./state.js";
-import type { PrepareOutcome } from "./types.js";
 
 const maxAttempts = 3;
 const retryMs = 500;
@@ -45,7 +44,10 @@ type RewindResult = "rewound" | "unchanged" | Unable;
  * @returns the outcome, or the reason why only a re-clone can help
  * @throws PrepareError `PREPARE_SOURCE_NOT_READY` after repeated failures that may still be temporary
  */
-export async function rewind(rejoin: Rejoin, intent: RejoinIntent): Promise<PrepareOutcome | Unable> {
+export async function rewind(
+  rejoin: Rejoin,
+  intent: RejoinIntent,
+): Promise<{ readonly action: "rewound" | "unchanged"; readonly sourceNode: string } | Unable> {
   let isPermanent = true;
   for (let attempt = 1; ; attempt += 1) {
     if (!rejoin.isRecoverable()) return unable("a rewind was interrupted and cannot be repeated");
@@ -65,21 +67,8 @@ export async function rewind(rejoin: Rejoin, intent: RejoinIntent): Promise<Prep
       await sleep(retryMs);
       continue;
     }
-    if (isUnable(result)) return result;
-    if (result === "rewound") {
-      rejoin.enter("apply");
-      applyRewind(rejoin);
-    } else rejoin.keepData("unchanged");
-    return { action: result, why: rejoin.why, sourceNode: source.node };
+    return isUnable(result) ? result : { action: result, sourceNode: source.node };
   }
-}
-
-/** Finishes a rewind whose shadow directory is complete. Needs no source. */
-export function applyRewind(rejoin: Rejoin): void {
-  rejoin.shadow.apply();
-  rejoin.step("applied");
-  rejoin.enter("move-in", "staging");
-  rejoin.moveIn();
 }
 
 /** True for a killed tool and for a connection or query that the source refused, canceled or lost. */
@@ -98,7 +87,7 @@ async function planRewind(rejoin: Rejoin, intent: RejoinIntent, source: Source):
   if (record === null && source.superseded !== null) {
     // Postpone once before re-cloning. Only the agent can tell from the Raft log how this data relates to a newer
     // primary.
-    rejoin.postponeOnce(intent, "superseded", source.superseded);
+    await rejoin.postponeOnce(intent, "superseded", source.superseded);
     return unable(source.superseded);
   }
   const control = rejoin.readControl(rejoin.staging);
@@ -207,9 +196,9 @@ async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<RewindResult> {
     return "rewound";
   }
   rejoin.reuniteData();
-  rejoin.enter("ready");
+  await rejoin.enter("ready");
   // Re-clone if crash recovery ran, because the primary's WAL cannot follow the checkpoint that it wrote here.
-  if (rejoin.phase.recovered) return unable("pg_rewind saw no divergence although crash recovery wrote WAL here");
+  if (rejoin.journal?.recovered) return unable("pg_rewind saw no divergence although crash recovery wrote WAL here");
   const gap = await checkUnchangedWal(rejoin, source, control);
   return gap === null ? "unchanged" : unable(gap);
 }
@@ -217,7 +206,7 @@ async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<RewindResult> {
 async function runOnShadow(rejoin: Rejoin, source: Source, relay: RewindRelay | null): Promise<boolean> {
   const wasIntact = rejoin.isIntact();
   const from = { sourceDsn: relay?.dsn ?? source.dsn, isRelayed: relay !== null };
-  rejoin.enter("rewind");
+  await rejoin.enter("rewind");
   rejoin.shadow.borrow();
   try {
     return await runRewind({
@@ -229,7 +218,7 @@ async function runOnShadow(rejoin: Rejoin, source: Source, relay: RewindRelay | 
   } catch (error) {
     if (wasIntact && error instanceof ToolError && !mayHaveWritten(error)) {
       rejoin.reuniteData();
-      rejoin.enter("ready");
+      await rejoin.enter("ready");
     }
     throw error;
   }

@@ -7,11 +7,11 @@ import { mkdir, rm } from "node:fs/promises";
 import { homedir } from "node:os";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
+import { layoutSchema } from "../../lifecycle/record.js";
 import { writeFileAtomically } from "../../storage/disk.js";
 import { readText, readTextSync } from "../../storage/limited-read.js";
 import { locationSchema } from "../../storage/location.js";
 import { lastConfigFile } from "../config/settings.js";
-import { layoutSchema } from "../directory/layout.js";
 import { pathProblem } from "../os/system.js";
 import { nodeFileSchema } from "./node-files.js";
 

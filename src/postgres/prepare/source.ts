@@ -8,11 +8,11 @@ import { parseLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { compareTokens, parseToken } from "../../control/values/token.js";
 import { isUnable, type Unable, unable, unableBecause } from "../../control/values/unable.js";
+import type { RejoinIntent } from "../../lifecycle/order.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { ConninfoError, describeConninfo, expandHosts } from "../client/conninfo.js";
 import { timelineName } from "../formats/wal-chain.js";
 import { stallLimitOf } from "../os/stall-guard.js";
-import type { RejoinIntent } from "../start-orders.js";
 import type { Lineage } from "./divergence.js";
 import { PrepareError } from "./errors.js";
 

@@ -6,9 +6,9 @@
 
 import { existsSync, mkdirSync, readdirSync, readlinkSync, realpathSync, rmdirSync, statSync } from "node:fs";
 import { join } from "node:path";
+import type { Layout } from "../../lifecycle/record.js";
 import { type Ground, removeTreeSync } from "../../storage/deletion.js";
 import { moveInto, relink, type Step } from "../directory/entries.js";
-import type { Layout } from "../directory/layout.js";
 import { isPostgresName, removeData, scratchPrefix } from "../directory/strays.js";
 
 type Spaces = Layout["tablespaces"];

@@ -14,7 +14,7 @@ export interface PrepareOptions {
   readonly pgdata: string;
   /** Directory of PostgreSQL's programs. */
   readonly bindir: string;
-  /** Where rejoin.json is; default PGDATA/pg_replica. */
+  /** Default PGDATA/pg_replica. */
   readonly stateDir?: string;
   /** postgresql.conf when it is outside PGDATA; default: what the server was last started with. */
   readonly configFile?: string | undefined;

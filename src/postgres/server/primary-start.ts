@@ -2,10 +2,10 @@
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { Lsn } from "../../control/values/lsn.js";
-import { markDurably, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { markDurably, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { bootId } from "../../storage/state-dir-lock.js";
 import { readControlFile } from "../formats/control-file.js";
-import { adoptionFile, restartNoteFile } from "../start-orders.js";
+import { adoptionFile } from "../state-files.js";
 import { isServerRunning, waitForShutdownCheckpoint } from "./postmaster.js";
 import { unloggedFiles } from "./unlogged.js";
 
@@ -16,24 +16,6 @@ const ticketLifetimeSeconds = 60n;
 /** Returns the end of the shutdown checkpoint, or null unless the server was a primary and has stopped cleanly. */
 export async function cleanShutdownLsn(pgdata: string): Promise<Lsn | null> {
   return isServerRunning(pgdata) ? null : waitForShutdownCheckpoint(pgdata, 0).catch(() => null);
-}
-
-export function hasRestartNote(stateDir: string): boolean {
-  return Boolean(readFileIfThere(join(stateDir, restartNoteFile)));
-}
-
-/** True during a restart that an operator has asked the agent for, as opposed to a stop of the service. */
-export function isRestartAwaited(stateDir: string): boolean {
-  try {
-    const note = JSON.parse(readFileIfThere(join(stateDir, restartNoteFile)) ?? "");
-    return note.awaitedUntilMs > Date.now() && note.hasUnloggedRows !== true;
-  } catch {
-    return false;
-  }
-}
-
-export function hasStartTicket(stateDir: string): boolean {
-  return existsSync(join(stateDir, ticketFile));
 }
 
 /** Lets the next start skip recovery, provided that it comes soon, in this boot, and finds this directory unchanged. */

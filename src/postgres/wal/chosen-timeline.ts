@@ -111,3 +111,12 @@ export class ReceivedTimelines {
 export function forgetChosenTimeline(pgdata: string): void {
   if (existsSync(pathIn(pgdata))) removeFileDurably(pathIn(pgdata));
 }
+
+/** Removes the history files of the timelines after `timeline`, unless one of those has WAL. */
+export function removeLaterHistories(pgdata: string, timeline: number): void {
+  const directory = join(pgdata, "pg_wal");
+  const later = readdirSync(directory).filter((name) => timelineOf(name) > timeline);
+  if (later.some((name) => !name.endsWith(".history"))) return;
+  if (later.length > 0) forgetChosenTimeline(pgdata);
+  for (const name of later) removeFileDurably(join(directory, name));
+}

@@ -21,7 +21,7 @@ import { readText } from "../../storage/limited-read.js";
 import { viewOf } from "../formats/bytes.js";
 import { isSegmentName, segmentOf, timelineName, timelineOf } from "../formats/wal-chain.js";
 import { longHeaderBytes, pageAddress } from "../formats/wal-page.js";
-import { unkeptWalFile } from "../start-orders.js";
+import { unkeptWalFile } from "../state-files.js";
 import { usableBytes } from "../volumes/wal-volume.js";
 
 export interface Divergence {

@@ -2,25 +2,16 @@
  * Everything in which a node's files from an earlier release differ from today's, and the changes that convert them. It only
  * reads. After any prefix of the changes, planning again gives the rest. Log entries and snapshots are converted when decoded.
  */
+
 import { dirname, join } from "node:path";
 import * as v from "valibot";
 import { type Disk, temporaryPath } from "../disk.js";
 import { formerStateName, secretsDirectory } from "../secrets.js";
-
-/** Where a node keeps its files. A caller leaves out what it does not know for certain. */
-export interface NodeFiles {
-  readonly stateDir: string;
-  readonly pgdata?: string | undefined;
-  readonly configFile?: string | undefined;
-}
-
-export type Change =
-  | { readonly kind: "move"; readonly path: string; readonly to: string }
-  | { readonly kind: "write"; readonly path: string; readonly text: string }
-  | { readonly kind: "remove"; readonly path: string };
+import { planLifecycle } from "./lifecycle.js";
+import type { Change, NodeFiles } from "./types.js";
 
 /** Names in a state directory that only earlier releases have written. */
-export const formerEntries = ["clone.phase", "proxy-keys", "raft-log", "snapshot", "upstream.json"];
+export const formerEntries = ["clone.phase", "proxy-keys", "raft-log", "restart.json", "snapshot", "upstream.json"];
 
 /** Up to 0.4.0, these were in the state directory itself, where a base backup copied their secrets. */
 const secretFiles = ["snapshot", "raft-log", "upstream.json", "restored.json", "restored-configuration.json"];
@@ -69,25 +60,7 @@ export async function planChanges({ stateDir, pgdata, configFile }: NodeFiles, d
     await move(join(directory, "pg_replica.cluster.state"), join(directory, "pgsql_tmp.pg_replica.state"));
   }
 
-  // Up to 0.4.0, the journal was only for rejoins and had no kind. A clone and a swap each had a file of their own.
-  const journalFile = join(stateDir, "rejoin.phase");
-  const journal = await readJson(journalFile);
-  if (journal !== null && journal.kind === undefined) writeJson(journalFile, { ...journal, kind: "rejoin" });
-  const cloneFile = join(stateDir, "clone.phase");
-  const clonePhase = (await readText(cloneFile))?.trim();
-  if (clonePhase !== undefined) {
-    if (!(await exists(journalFile))) writeJson(journalFile, { format: 1, kind: "clone", phase: clonePhase });
-    changes.push({ kind: "remove", path: cloneFile });
-  }
-  for (const place of pgdata ? [join(pgdata, "pg_replica"), join(pgdata, "pg_replica.staging")] : []) {
-    const swapFile = join(place, "pgsql_tmp.swap");
-    const { phase = "done", layout }: Record<string, unknown> = (await readJson(swapFile)) ?? {};
-    // Today this file exists only after the swap.
-    if (phase === "done") continue;
-    if (journal?.kind !== "swap")
-      writeJson(journalFile, { format: 1, kind: "swap", phase: phase === "retire" ? "move-out" : phase, layout });
-    changes.push({ kind: "remove", path: swapFile });
-  }
+  changes.push(...(await planLifecycle({ stateDir, pgdata }, readText)));
 
   const settingsFile = join(stateDir, "rejoin.agent");
   const settings = await readJson(settingsFile);

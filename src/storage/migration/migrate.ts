@@ -8,14 +8,16 @@ import { type Disk, realDisk, writeFileAtomically } from "../disk.js";
 import { attempt } from "../errors.js";
 import { secretsDirectory } from "../secrets.js";
 import { lockStateDir } from "../state-dir-lock.js";
-import { type Change, type NodeFiles, planChanges } from "./changes.js";
+import { planChanges } from "./changes.js";
+import type { Change, NodeFiles } from "./types.js";
 
 /** The agent of a server that has just stopped may still be voting, and releases the lock on request. */
 const lockWaitMs = 10_000;
 
 /** For a command that does not hold the state directory's lock. It takes the lock only if there is work. @throws StorageError */
 export async function migrateNode(files: NodeFiles): Promise<void> {
-  if ((await planChanges(files, realDisk)).length === 0) return;
+  // The agent of the earlier release may still be running, and holds the lock.
+  if ((await planChanges(files, realDisk)).every(({ canWait }) => canWait)) return;
   // Another user, such as root, would leave files that the node cannot use.
   if (statSync(files.stateDir, { throwIfNoEntry: false })?.uid !== process.geteuid?.()) return;
   const lock = await lockStateDir(files.stateDir, lockWaitMs);

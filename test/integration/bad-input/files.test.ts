@@ -246,12 +246,12 @@ describe("bad input: files and ports of a node", () => {
     const elsewhere = join(cluster.directory, "n-state");
     renameSync(node.stateDir, elsewhere);
     node.set({ "pg_replica.state_dir": elsewhere });
-    const intent = join(elsewhere, "rejoin.json");
+    const intent = join(elsewhere, "lifecycle");
     writeFileSync(intent, "no intent");
     try {
       const ran = await node.pgReplica("prepare", "-D", node.pgdata, "--bindir", cluster.bindir);
       assert.notEqual(ran.code, 0, ran.text);
-      assert.match(ran.text, /n-state\/rejoin\.json/);
+      assert.match(ran.text, /n-state\/lifecycle/);
       rmSync(intent);
       node.startHost();
       await comesUp();

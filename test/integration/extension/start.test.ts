@@ -208,10 +208,10 @@ describe("start: always in standby mode", () => {
 });
 
 describe("start: refused", () => {
-  for (const name of ["rejoin.json", "rejoin.phase"]) {
+  for (const name of ["lifecycle", "rejoin.json", "rejoin.phase", "rejoin.hold"]) {
     it(`while ${name} marks a pending rejoin, with the command to run`, () =>
       withServer({}, async (server) => {
-        server.write(`pg_replica/${name}`, "{}");
+        server.write(`pg_replica/${name}`, name === "lifecycle" ? "rewind\n{}" : "{}");
         assert.notEqual(await server.tryStart(), 0);
         assert.match(server.log(), /FATAL: .*must rejoin/);
         assert.match(server.log(), /HINT: .*pg_replica prepare -D/);

@@ -1,6 +1,7 @@
 // Accidents that must neither destroy a node nor make a rejoin copy everything. The tests swap the roles of two servers.
 // @postgres 14 17
 // @long
+
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import {
@@ -18,8 +19,8 @@ import { after, before, it } from "node:test";
 import { withConnection } from "../../../src/postgres/client/connection.js";
 import { readControlFile } from "../../../src/postgres/formats/control-file.js";
 import { runTrialBackup, whyNotClonable } from "../../../src/postgres/prepare/clone-check.js";
-import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { fetchSegment } from "../../../src/postgres/prepare/wal-fetch.js";
+import { readLifecycle } from "../../../src/storage/lifecycle-file.js";
 import { bindir, major, own, runTool, temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
@@ -132,7 +133,7 @@ it("deletes nothing while the source refuses the replication login or has no fre
   );
   await standby.ask(primary, { method: "rebuild", source: { node: primary.name, dsn: `${primary.dsn} user=monitor` } });
   await expectDataKept(/it cannot be cloned: .*(walsender|WAL sender)/);
-  assert.equal(readRejoinNote(standby.stateDir)?.hasRecloneFailed, true);
+  assert.equal(readLifecycle(standby.stateDir).outcome?.hasRecloneFailed, true);
   await primary.query("SELECT pg_create_physical_replication_slot('s' || n) FROM generate_series(1, 10) AS n");
   await standby.ask(primary, { method: "rebuild" });
   await expectDataKept(/it cannot be cloned: all replication slots are in use/);

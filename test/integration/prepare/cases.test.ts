@@ -1,5 +1,6 @@
 // Less common rejoins, with the configuration and the state directory outside the data directory.
 // @long
+
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,11 +12,11 @@ import { readControlFile } from "../../../src/postgres/formats/control-file.js";
 import { forkOf, segmentName, startOfBackupLabel } from "../../../src/postgres/formats/wal-chain.js";
 import { runTrialBackup } from "../../../src/postgres/prepare/clone-check.js";
 import { whyNoRoom } from "../../../src/postgres/prepare/reclone-room.js";
-import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
-import { damageAcceptedFile, damagedSourceFile } from "../../../src/postgres/start-orders.js";
+import { damageAcceptedFile } from "../../../src/postgres/state-files.js";
 import { isMountPoint } from "../../../src/postgres/volumes/mounts.js";
 import { readCheckedJson } from "../../../src/storage/checked-json.js";
 import { differencesFile } from "../../../src/storage/differences.js";
+import { readLifecycle } from "../../../src/storage/lifecycle-file.js";
 import { bindir, major, own, temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { branchOff, caughtUp, diverge, makeStandby, RejoinServer, type Run, startsAndStreams } from "./servers.js";
@@ -129,7 +130,7 @@ describe("prepare", () => {
     assert.ok(b.refusesToStart());
     const result = await b.prepare({ sourceDeadlineMs: 300 });
     assert.equal(result.action, "given-up", result.text);
-    assert.equal(readRejoinNote(b.stateDir)?.token, "2.5");
+    assert.equal(readLifecycle(b.stateDir).outcome?.token, "2.5");
     await b.start();
     assert.equal(await b.value("SELECT pg_is_in_recovery()"), true);
     assert.equal(await countLost(b, "given up"), 200);
@@ -265,7 +266,7 @@ describe("prepare", () => {
 
       await node.ask(source, { method: "rebuild" });
       assert.match((await node.prepare()).text, new RegExp(`keeps its data: the source has damaged pages: .*${path}`));
-      assert.deepEqual([hasDamage(), readRejoinNote(node.stateDir)?.damagedSource], [false, source.name]);
+      assert.deepEqual([hasDamage(), readLifecycle(node.stateDir).outcome?.damagedSource], [false, source.name]);
       await assert.rejects(runTrialBackup({ bindir }, source.dsn, major, 0), { name: "DamagedPagesError" });
       await runTrialBackup({ bindir }, source.dsn, major, 0, true);
 
@@ -282,7 +283,7 @@ describe("prepare", () => {
       await node.prepare({ killAt: "deleted" });
       await node.ask(source, { method: "rebuild" });
       const waiting = node.prepare({ sourceDeadlineMs: 120_000 });
-      await waitFor("the failed copy", () => existsSync(join(node.stateDir, damagedSourceFile)));
+      await waitFor("the failed copy", () => readLifecycle(node.stateDir).damagedSource);
       assert.ok(!existsSync(join(node.pgdata, "PG_VERSION")));
       writeFileSync(join(node.stateDir, damageAcceptedFile), "");
       const accepted = await waiting;
@@ -361,7 +362,7 @@ describe("prepare", () => {
     await d.ask(source, { method: "rebuild" });
     const refused = await d.prepare();
     assert.match(refused.text, /keeps its data: the clone needs at least \d+ MB on the volume of ".*d-disk\/d"/);
-    assert.equal(readRejoinNote(d.stateDir)?.hasRecloneFailed, true);
+    assert.equal(readLifecycle(d.stateDir).outcome?.hasRecloneFailed, true);
     assert.deepEqual([refused.action, refused.steps], ["given-up", ["given-up"]]);
     await source.query("DROP TABLE ballast");
 

@@ -15,10 +15,11 @@ import {
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { clone, requireRoomToClone } from "../../../src/postgres/bootstrap/clone.js";
-import { journalPath, writeJournal } from "../../../src/postgres/prepare/journal.js";
 import { Room } from "../../../src/postgres/prepare/room.js";
+import { readLifecycle } from "../../../src/storage/lifecycle-file.js";
 import { bundled } from "../../harness/bundled.js";
 import { account, bindir, own, temporaryDirectory } from "../../harness/installation.js";
+import { addToLifecycle } from "../../support/lifecycle.js";
 import { caughtUp, RejoinServer, segmentsToArchiveAgain } from "./servers.js";
 import { smallDisk } from "./small-disk.js";
 
@@ -104,7 +105,7 @@ describe("clone", () => {
     const fallback = { pgdata: join(disk.path, "fallback"), bindir, sourceDsn: a.dsn, command, fallback: true };
     await assert.rejects(clone(fallback), { code: "CLONE_NO_ROOM" });
     // A complete copy that is being moved into place needs no more space.
-    writeJournal(join(fallback.pgdata, "pg_replica"), { format: 1, kind: "clone", phase: "move-in" });
+    addToLifecycle(join(fallback.pgdata, "pg_replica"), { journal: { format: 1, kind: "clone", phase: "move-in" } });
     await assert.doesNotReject(requireRoomToClone({ pgdata: fallback.pgdata, sourceDsn: a.dsn }));
     await a.query(`DROP TABLE ballast; CREATE UNLOGGED TABLE scratch AS ${ballast}`);
     const second = await runDriver(input);
@@ -153,7 +154,7 @@ describe("clone", () => {
     const links = join(pgdata, "pg_replica", "staging", "pg_tblspc");
     mkdirSync(links, { recursive: true });
     symlinkSync(space.path, join(links, "16384"));
-    writeFileSync(join(pgdata, "pg_replica", "rejoin.phase"), '{"format":1,"kind":"clone","phase":"copy"}');
+    addToLifecycle(join(pgdata, "pg_replica"), { journal: { format: 1, kind: "clone", phase: "copy" } });
     await assert.rejects(resume(), /the copy has begun/);
     space.resize(60);
     await a.query("DROP TABLE spaced");
@@ -180,7 +181,7 @@ describe("clone", () => {
     assert.equal((JSON.parse(out) as { systemIdentifier: string }).systemIdentifier.length > 10, true);
     assert.ok(!existsSync(join(b.pgdata, "pg_replica.conf")), "the source's node settings are not taken over");
     assert.ok(!existsSync(join(b.stateDir, "meta")), "the source's identity is not taken over");
-    assert.ok(!existsSync(journalPath(b.stateDir)));
+    assert.deepEqual(readLifecycle(b.stateDir), {});
     assert.match(readFileSync(join(b.pgdata, "postgresql.auto.conf"), "utf8"), /^primary_conninfo = ''$/m);
     assert.equal(statSync(b.pgdata).mode & 0o777, 0o700);
     assert.deepEqual(segmentsToArchiveAgain(b.pgdata), []);

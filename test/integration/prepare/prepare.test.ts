@@ -1,6 +1,7 @@
 // Rewinding and rebuilding a node with `prepare`, including runs that are killed.
 // @postgres 13 18 19
 // @long
+
 import assert from "node:assert/strict";
 import { existsSync, lstatSync, mkdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
@@ -9,13 +10,14 @@ import { after, before, describe, it } from "node:test";
 import { isInProduction, readControlFile } from "../../../src/postgres/formats/control-file.js";
 import { timelineName } from "../../../src/postgres/formats/wal-chain.js";
 import { serversIn } from "../../../src/postgres/os/processes.js";
-import { forgetRejoinNote, readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { correctHistory, reserveTimelines } from "../../../src/postgres/wal/timeline-history.js";
+import { readLifecycle } from "../../../src/storage/lifecycle-file.js";
 import { major, own, runTool, temporaryDirectory } from "../../harness/installation.js";
 import { unpadded } from "../../harness/positions.js";
 import { childPids } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
+import { removeFromLifecycle, storeAsReleased } from "../../support/lifecycle.js";
 import { caughtUp, diverge, makeStandby, RejoinServer, startsAndStreams } from "./servers.js";
 
 let directory: string;
@@ -77,8 +79,8 @@ describe("prepare", () => {
     assert.equal(result.action, "given-up", result.text);
     assert.match(result.text, /postponing the rejoin.*\n.*in recovery/);
     assert.deepEqual(result.steps, ["given-up"]);
-    assert.deepEqual(readRejoinNote(a.stateDir), { ending: "given-up", token: "2.5", unfinished: "1.3" });
-    forgetRejoinNote(a.stateDir);
+    assert.deepEqual(readLifecycle(a.stateDir).outcome, { ending: "given-up", token: "2.5", unfinished: "1.3" });
+    removeFromLifecycle(a.stateDir, "outcome");
     await a.start();
   });
 
@@ -88,7 +90,7 @@ describe("prepare", () => {
     const result = await b.prepare({ sourceDeadlineMs: 300 });
     assert.match(result.text, /another cluster/);
     assert.deepEqual(result.steps, ["given-up"]);
-    forgetRejoinNote(b.stateDir);
+    removeFromLifecycle(b.stateDir, "outcome");
     await b.start();
   });
 
@@ -98,7 +100,7 @@ describe("prepare", () => {
     const result = await b.prepare({ sourceDeadlineMs: 300 });
     assert.match(result.text, /has not been compared/);
     assert.deepEqual(result.steps, ["given-up"]);
-    forgetRejoinNote(b.stateDir);
+    removeFromLifecycle(b.stateDir, "outcome");
     await b.start();
   });
 
@@ -106,7 +108,7 @@ describe("prepare", () => {
     await b.ask(a);
     const { text } = await b.prepare({ serverDeadlineMs: 300 });
     assert.match(text, /PREPARE_SERVER_RUNNING/);
-    rmSync(join(b.stateDir, "rejoin.json"));
+    removeFromLifecycle(b.stateDir, "order");
   });
 
   it("kills a child that a dead postmaster was forking, which would block every later start", async () => {
@@ -261,8 +263,8 @@ describe("a standby that is behind the switch point", () => {
     await loseShadow(standby);
     const result = await standby.prepare();
     assert.equal(result.action, "unchanged", result.text);
-    assert.equal(readRejoinNote(standby.stateDir)?.ending, "unchanged", "the agent is told");
-    forgetRejoinNote(standby.stateDir);
+    assert.equal(readLifecycle(standby.stateDir).outcome?.ending, "unchanged", "the agent is told");
+    removeFromLifecycle(standby.stateDir, "outcome");
     await startsAndStreams(standby, primary);
   });
 
@@ -278,8 +280,8 @@ describe("a standby that is behind the switch point", () => {
     await standby.ask(primary, { unpromotedOn, source: { node: "nobody", dsn: "host=127.0.0.1 port=1" } });
     const result = await standby.prepare();
     assert.equal(result.action, "unchanged", result.text);
-    assert.equal(readRejoinNote(standby.stateDir)?.ending, "unchanged", "the agent is told");
-    forgetRejoinNote(standby.stateDir);
+    assert.equal(readLifecycle(standby.stateDir).outcome?.ending, "unchanged", "the agent is told");
+    removeFromLifecycle(standby.stateDir, "outcome");
     await startsAndStreams(standby, primary);
   });
 
@@ -426,6 +428,8 @@ describe("a killed prepare", () => {
         break;
       }
       killed.add(result.steps.at(-1) ?? "");
+      // The next run resumes from the files that 0.10.0 has in this phase.
+      if (result.steps.at(-1)?.startsWith("phase:")) storeAsReleased(a.stateDir);
       if (!existsSync(join(a.pgdata, "PG_VERSION"))) {
         assert.ok(a.refusesToStart(), `a plain start was not refused after ${result.steps.at(-1)}`);
         refused += 1;
@@ -529,5 +533,4 @@ const allSteps = [
   "move-in:pg_wal",
   "move-in:PG_VERSION",
   "staging-removed",
-  "intent-removed",
 ];

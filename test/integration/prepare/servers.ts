@@ -1,13 +1,17 @@
 // Servers without the extension, on which the tests run `prepare` to rewind or rebuild them.
+
 import { spawn, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type pg from "pg";
-import type { RejoinIntent } from "../../../src/postgres/start-orders.js";
+import type { RejoinIntent } from "../../../src/lifecycle/order.js";
+import { dutyOf } from "../../../src/lifecycle/record.js";
+import { readLifecycle } from "../../../src/storage/lifecycle-file.js";
 import { bundled } from "../../harness/bundled.js";
 import { account, bindir, own, runTool } from "../../harness/installation.js";
 import { findPlace, type Place, Server } from "../../harness/server.js";
 import { signal } from "../../signal.js";
+import { addToLifecycle } from "../../support/lifecycle.js";
 import type { DriverInput } from "./driver.js";
 
 export interface Run {
@@ -160,8 +164,7 @@ export class RejoinServer extends Server {
       systemIdentifier: String(await source.value("SELECT system_identifier::text FROM pg_control_system()")),
       ...more,
     };
-    writeFileSync(join(this.stateDir, "rejoin.json"), JSON.stringify(intent));
-    own(join(this.stateDir, "rejoin.json"));
+    addToLifecycle(this.stateDir, { order: intent });
   }
 
   /** Runs `prepare` in a process group of its own; kills the group at a step or after a time when asked to. */
@@ -287,19 +290,12 @@ const content = `SELECT count(*) || ' ' || md5(string_agg(t, ',' ORDER BY t)) ||
 
 /** Starts the prepared node as a standby of `source` and compares rows written before and after. */
 export async function startsAndStreams(node: RejoinServer, source: RejoinServer): Promise<void> {
-  for (const leftOver of [
-    "staging",
-    "staging.new",
-    "staging.rewind",
-    "rejoin.rewind",
-    "rejoin.json",
-    "rejoin.phase",
-    "rejoin.layout",
-  ]) {
+  for (const leftOver of ["staging", "staging.new", "staging.rewind", "rejoin.rewind"]) {
     for (const directory of [node.stateDir, join(node.pgdata, "pg_replica")]) {
       if (existsSync(join(directory, leftOver))) throw new Error(`${leftOver} is left over in ${directory}`);
     }
   }
+  if (dutyOf(readLifecycle(node.stateDir)) !== "run") throw new Error("the rejoin is still recorded");
   if (!existsSync(join(node.pgdata, "standby.signal"))) throw new Error("no standby.signal");
   for (const [path, text] of node.ownFiles()) {
     if (readFileSync(path, "utf8") !== text) throw new Error(`${path} is not the node's own any more`);

@@ -2,9 +2,9 @@
 // @long
 
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { readLifecycle } from "../../../src/storage/lifecycle-file.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor, waitForText } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
@@ -39,7 +39,7 @@ async function loseTwoPrimaries(cluster: DemoCluster): Promise<() => Promise<str
   // The service runs the rejoin once the server has stopped for it. It must not find the second primary.
   const thaw = freeze(first.supervisorPid ?? assert.fail("the service has exited"));
   try {
-    const isAsked = () => existsSync(join(first.pgdata, "pg_replica", "rejoin.json"));
+    const isAsked = () => readLifecycle(join(first.pgdata, "pg_replica")).order !== undefined;
     await waitFor("the old primary to be asked to rejoin", isAsked, deadlineMs, 25);
     await second.killHost();
   } finally {

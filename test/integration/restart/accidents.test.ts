@@ -31,7 +31,7 @@ async function pause(cluster: DemoCluster, primary: string): Promise<void> {
 /** Stops the primary and claims its permit. Returns the restart note as a snapshot from before the claim would have it. */
 async function stopAndClaim(cluster: DemoCluster): Promise<{ node: DemoNode; note: string }> {
   const node = cluster.node((await standing(cluster)).primary);
-  const readNote = () => readFileSync(stateFile(node, "restart.json"), "utf8");
+  const readNote = () => readFileSync(stateFile(node, "lifecycle"), "utf8");
   await pause(cluster, node.name);
   await node.stopService();
   await waitFor("the shutdown to be recorded", () => readNote().includes("shutdownLsn"), deadlineMs);
@@ -178,7 +178,7 @@ scenario(
 scenario("a used permit cannot be claimed from a copy of the note", async (cluster) => {
   const { node, note } = await stopAndClaim(cluster);
   const log = await watchLog(cluster, node.name);
-  writeFileSync(stateFile(node, "restart.json"), note);
+  writeFileSync(stateFile(node, "lifecycle"), note);
   node.startHost();
   await cluster.waitForHealthy(deadlineMs);
   await waitForText(log, /starting as a standby: the restart permit has already been used/);

@@ -14,11 +14,14 @@ import {
   openRaftStorage,
   statePaths,
 } from "../../../src/storage/index.js";
+import { formatLifecycle, parseLifecycle } from "../../../src/storage/lifecycle-file.js";
 import { planChanges } from "../../../src/storage/migration/changes.js";
+import { journalIn, layout, order, restart } from "../lifecycle/fixtures.js";
 import { temporaryDir } from "./helpers.js";
 
 const node = { stateDir: "/state", pgdata: "/data", configFile: "/etc/postgresql.conf" };
-const rejoin = '{"format":1,"phase":"rebuild"}';
+const rejoin = '{"format":1,"phase":"rebuild","from":null,"recovered":false}';
+const swap = JSON.stringify({ phase: "retire", layout });
 const common = {
   "/state/raft-log": "log",
   "/state/.raft-log.tmp": "partial",
@@ -27,6 +30,13 @@ const common = {
   "/state/before-force-quorum/raft-log": "former log",
   "/state/before-force-quorum/pgbackrest.conf": "repository",
   "/state/rejoin.agent": '{"nodeId":"a"}',
+  "/state/rejoin.json": JSON.stringify(order),
+  "/state/rejoin.layout": JSON.stringify(layout),
+  "/state/rejoin.hold": "stop",
+  "/state/rejoin.damaged": "a",
+  "/state/rejoin.postponed": "2.5 copy-failed source-damaged\n",
+  "/state/rejoin.given-up": JSON.stringify(order),
+  "/state/restart.json": JSON.stringify(restart),
   "/state/last-start": "17",
   "/etc/pg_replica.cluster.state": "parameters",
 };
@@ -41,12 +51,16 @@ async function migrated(files: ReadonlyMap<string, Buffer>) {
 for (const [kind, phase, own] of [
   ["rejoin", "rebuild", { "/state/rejoin.phase": rejoin }],
   ["clone", "copy", { "/state/clone.phase": "copy\n" }],
-  ["swap", "move-out", { "/state/rejoin.phase": rejoin, "/data/pg_replica/pgsql_tmp.swap": '{"phase":"retire"}' }],
+  ["swap", "move-out", { "/state/rejoin.phase": rejoin, "/data/pg_replica/pgsql_tmp.swap": swap }],
 ] as const) {
   test(`the migration of a node with an unfinished ${kind} has the same result after a power cut at any point`, async () => {
     const old = Object.entries<string>({ ...common, ...own }).map(([path, text]) => [path, Buffer.from(text)] as const);
     const { disk, texts } = await migrated(new Map(old));
-    assert.deepEqual(JSON.parse(texts["/state/rejoin.phase"] ?? ""), { format: 1, kind, phase });
+    const { journal, ...rest } = parseLifecycle("", texts["/state/lifecycle"] ?? null);
+    assert.deepEqual([journal?.kind, journal?.phase], [kind, phase]);
+    const postponed = { token: "2.5", reasons: ["copy-failed", "source-damaged"] };
+    const outcome = { ending: "given-up", token: "2.5", unfinished: null, hasRecloneFailed: true, damagedSource: "a" };
+    assert.deepEqual(rest, { order, layout, hold: "stop", damagedSource: "a", postponed, outcome, restart });
     assert.equal(texts["/state/pgsql_tmp.keep/raft-log"], "log");
     assert.equal(Object.keys(texts).length, 9);
     for (let cut = 0; cut <= disk.operations.length; cut++) {
@@ -57,17 +71,38 @@ for (const [kind, phase, own] of [
 }
 
 test("a journal that a later release has advanced outlasts the older record beside it", async () => {
-  for (const [kind, path, text] of [
-    ["clone", "/state/clone.phase", "copy\n"],
-    ["swap", "/data/pg_replica/pgsql_tmp.swap", '{"phase":"retire"}'],
+  for (const [journal, path, text] of [
+    [{ format: 1, kind: "clone", phase: "move-in" }, "/state/clone.phase", "copy\n"],
+    [{ format: 1, kind: "swap", phase: "move-in", layout }, "/data/pg_replica/pgsql_tmp.swap", swap],
   ] as const) {
-    const journal = JSON.stringify({ format: 1, kind, phase: "move-in" });
     const files = new Map([
       [path, Buffer.from(text)],
-      ["/state/rejoin.phase", Buffer.from(journal)],
+      ["/state/rejoin.phase", Buffer.from(JSON.stringify(journal))],
     ]);
-    assert.deepEqual((await migrated(files)).texts, { "/state/rejoin.phase": journal });
+    assert.deepEqual((await migrated(files)).texts, { "/state/lifecycle": formatLifecycle({ journal }) });
   }
+});
+
+test("a damaged order or journal stops the migration by name, and a damaged restart note is dropped", async () => {
+  for (const [name, text] of Object.entries({
+    "rejoin.json": "{",
+    "rejoin.phase": JSON.stringify(journalIn("no" as never)),
+  }))
+    await assert.rejects(
+      migrated(new Map([[`/state/${name}`, Buffer.from(text)]])),
+      new RegExp(`${name}: the file is damaged`),
+    );
+  assert.deepEqual((await migrated(new Map([["/state/restart.json", Buffer.from("{")]]))).texts, {});
+});
+
+test("a command leaves the agent of 0.10.0 running if no file of it matters for a start", async (t) => {
+  const stateDir = await temporaryDir(t);
+  const lock = await lockStateDir(stateDir, 0);
+  t.after(() => lock.release());
+  writeFileSync(join(stateDir, "restart.json"), "");
+  writeFileSync(join(stateDir, "rejoin.postponed"), "2.5 unclean\n");
+  await migrateNode({ stateDir });
+  assert.equal(lock.wanted, false);
 });
 
 test("a command takes the lock only if there is something to convert, and waits for it", async (t) => {

@@ -37,11 +37,11 @@ import { comparisonAccess } from "../../../src/features/compare/adapters/access.
 import { CredentialFiles } from "../../../src/features/rotation/adapters/credential-files.js";
 import { undoUpgrade } from "../../../src/features/upgrade/tasks/journal.js";
 import { Workspace } from "../../../src/features/upgrade/tasks/workspace.js";
+import { wasPostponed, without } from "../../../src/lifecycle/record.js";
 import { StartFallback } from "../../../src/postgres/cluster-config/fallback.js";
 import { readOriginals } from "../../../src/postgres/directory/originals.js";
 import { retiredDirectory } from "../../../src/postgres/directory/places.js";
 import { swapData } from "../../../src/postgres/generation/swap.js";
-import { readClonePhase, readJournal, removeJournal } from "../../../src/postgres/prepare/journal.js";
 import { readSavedNode } from "../../../src/postgres/prepare/saved-node.js";
 import * as rejoin from "../../../src/postgres/prepare/state.js";
 import { upstreamFile } from "../../../src/postgres/standby-cluster/input.js";
@@ -54,6 +54,7 @@ import {
 } from "../../../src/postgres/wal/diverged-wal.js";
 import { readRelaxedToken } from "../../../src/postgres/wal/lost-commits.js";
 import { migrateNode, readSuperseded } from "../../../src/storage/index.js";
+import { readLifecycle, updateLifecycle } from "../../../src/storage/lifecycle-file.js";
 import { readTextSync } from "../../../src/storage/limited-read.js";
 import { readLocation } from "../../../src/storage/location.js";
 import { ownEntries } from "../../../src/storage/own-entries.js";
@@ -82,14 +83,14 @@ testSample<Given>(
   async ({ root, given }) => {
     for (const name of readdirSync(root)) await migrate(join(root, name));
     for (const [phase, journal] of Object.entries(given.journals!))
-      assert.deepEqual(readJournal(stateDirOf(root, phase)), { ...journal, kind: "rejoin" });
+      assert.deepEqual(readLifecycle(stateDirOf(root, phase)).journal, { ...journal, kind: "rejoin" });
     const dir = stateDirOf(root, "rewind");
-    assert.deepEqual(rejoin.readIntent(dir), given.intent);
-    assert.deepEqual(rejoin.readLayout(dir), given.layout);
+    assert.deepEqual(readLifecycle(dir).order, given.intent);
+    assert.deepEqual(readLifecycle(dir).layout, given.layout);
     assert.deepEqual(rejoin.readRewindRecord(dir), given.record);
-    assert.equal(rejoin.wasPostponed(dir, "2.40", "unclean"), given.record !== null);
+    assert.equal(wasPostponed(readLifecycle(dir), "2.40", "unclean"), given.record !== null);
     for (const ending of ["given-up", "unchanged", "complete"])
-      assert.deepEqual(rejoin.readRejoinNote(stateDirOf(root, ending)), { ending, token: "2.40", unfinished: "2.30" });
+      assert.deepEqual(readLifecycle(stateDirOf(root, ending)).outcome, { ending, token: "2.40", unfinished: "2.30" });
   },
 );
 
@@ -113,8 +114,8 @@ testSample(
   async ({ root }) => {
     for (const phase of ["copy", "move-in"]) {
       await migrate(join(root, phase));
-      assert.equal(readClonePhase(join(root, phase)), phase);
-      removeJournal(stateDirOf(root, phase));
+      assert.equal(rejoin.readClonePhase(join(root, phase)), phase);
+      await updateLifecycle(stateDirOf(root, phase), (record) => without(record, "journal"));
       assert.deepEqual(readdirSync(stateDirOf(root, phase)), []);
     }
   },
@@ -133,7 +134,7 @@ testSample<{ endLsn: string }>(
         assert.equal(textOf(retiredDirectory(pgdata), file), "# old\n");
       }
       assert.equal(textOf(pgdata, "PG_VERSION"), "15\n");
-      assert.equal(readJournal(stateDirOf(pgdata)), null);
+      assert.equal(readLifecycle(stateDirOf(pgdata)).journal, undefined);
     }
   },
 );
@@ -178,7 +179,7 @@ testSample<Given>(
     await schedule.load();
     assert.deepEqual(schedule.current, given.schedule);
     const restart = new RestartInPlace(agent as unknown as RestartInPlaceOptions);
-    await restart.load();
+    await restart.load(readLifecycle(dir));
     assert.equal(restart.isPlanned, true);
     assert.deepEqual(parse(upstreamSchema, JSON.parse(textOf(dir, upstreamFile))), given.upstream);
     assert.deepEqual([...parseOrigins(textOf(dir, originsFile))], given.origins);

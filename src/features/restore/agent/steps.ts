@@ -18,7 +18,7 @@ import type { StepReport } from "../../../control/state/operations/record.js";
 import { currentHolder, isElectable, memberById, whyNotElectable } from "../../../control/state/queries.js";
 import { parseLsn } from "../../../control/values/lsn.js";
 import { formatToken } from "../../../control/values/token.js";
-import type { RejoinIntent } from "../../../postgres/start-orders.js";
+import type { RejoinIntent } from "../../../lifecycle/order.js";
 import type { ClusterRestorePlan } from "../state/operation.js";
 import type { OwnRole, Restored } from "../tasks/types.js";
 

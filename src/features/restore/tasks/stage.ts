@@ -3,22 +3,21 @@
 import { existsSync, mkdirSync, readdirSync, renameSync, statfsSync, statSync } from "node:fs";
 import { cp } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
+import type { RejoinIntent } from "../../../lifecycle/order.js";
 import { relink } from "../../../postgres/directory/entries.js";
 import { looseSpaces, stagedSpace, stagingDirectory } from "../../../postgres/directory/places.js";
 import { isPostgresName } from "../../../postgres/directory/strays.js";
 import { currentLayout } from "../../../postgres/generation/swap.js";
 import { pathProblem } from "../../../postgres/os/system.js";
-import { writeJournal } from "../../../postgres/prepare/journal.js";
 import type { NodeDirectories } from "../../../postgres/prepare/reclone-room.js";
 import { addSizes } from "../../../postgres/prepare/room.js";
 import { dataDirectoriesOf } from "../../../postgres/prepare/spaces.js";
-import { writeIntent, writeLayout } from "../../../postgres/prepare/state.js";
 import { cleanShutdownLsn } from "../../../postgres/server/primary-start.js";
 import { type Bytes, syncDataDirectory } from "../../../postgres/server/tools.js";
-import type { RejoinIntent } from "../../../postgres/start-orders.js";
 import { removeTree, removeTreeSync } from "../../../storage/deletion.js";
 import { removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
 import { availableBytes } from "../../../storage/free-space.js";
+import { updateLifecycle } from "../../../storage/lifecycle-file.js";
 import { entriesSync } from "../../../storage/walk.js";
 import type { Repository } from "../../backups/adapters/config-file.js";
 import { BackupError } from "../../backups/state/errors.js";
@@ -62,7 +61,7 @@ export async function stageBackup(repository: Repository, plan: RestorePlan, opt
   const volumes = Object.entries(await volumesOf(repository, plan, options));
   const places = Object.fromEntries(volumes.map(([oid, volume]) => [oid, stagedSpace(volume)]));
   for (const path of Object.values(places)) mkdirSync(path, { recursive: true, mode: 0o700 });
-  if (options.reclone !== undefined) stageOwnData(options, options.reclone, Object.values(places));
+  if (options.reclone !== undefined) await stageOwnData(options, options.reclone, Object.values(places));
   return withFreeSpaceGuard([options.pgdata, ...volumes.map(([, volume]) => volume)], (isFull) =>
     stageInto(places, repository, plan, { ...options, signal: AbortSignal.any([options.signal, isFull]) }),
   );
@@ -200,11 +199,14 @@ function reusableBytes({ pgdata, stateDir }: NodeDirectories): ReadonlyMap<numbe
  * Leaves the node as an interrupted re-clone does, so that `prepare` completes `reclone` unless a swap comes first. Can be repeated.
  * @param places the staged directories of the backup's tablespaces
  */
-function stageOwnData({ pgdata, stateDir }: NodeDirectories, reclone: RejoinIntent, places: readonly string[]): void {
+async function stageOwnData(
+  { pgdata, stateDir }: NodeDirectories,
+  reclone: RejoinIntent,
+  places: readonly string[],
+): Promise<void> {
   const [layout, staging] = [currentLayout(pgdata, stateDir), stagingDirectory(pgdata)];
-  writeLayout(stateDir, layout);
-  writeIntent(stateDir, reclone);
-  writeJournal(stateDir, { format: 1, kind: "rejoin", phase: "rebuild", from: null, recovered: false });
+  const journal = { format: 1, kind: "rejoin", phase: "rebuild", from: null, recovered: false } as const;
+  await updateLifecycle(stateDir, (record) => ({ ...record, layout, order: reclone, journal }));
   removeFileDurably(join(pgdata, "PG_VERSION"));
   moveData(join(pgdata, "base"), join(staging, "base"));
   for (const path of dataDirectoriesOf(layout)) {

@@ -4,15 +4,15 @@ import { mkdirSync } from "node:fs";
 import { dirname } from "node:path";
 import type { StepTaskContext, StepTasks } from "../../../agent/adapters/tasks/step-context.js";
 import type { AgentConfig } from "../../../control/config/agent-config.js";
+import type { RejoinIntent } from "../../../lifecycle/order.js";
 import { readOwnSetting } from "../../../postgres/config/settings.js";
 import { stagingDirectory, stagingNotes } from "../../../postgres/directory/places.js";
 import { removeStaged, requireSwappable } from "../../../postgres/generation/swap.js";
 import { archiveQueue } from "../../../postgres/prepare/archive.js";
-import { readPhase } from "../../../postgres/prepare/journal.js";
 import { cleanShutdownLsn } from "../../../postgres/server/primary-start.js";
-import type { RejoinIntent } from "../../../postgres/start-orders.js";
 import { describeFiles, filesToArchive } from "../../../postgres/wal/archive-status.js";
 import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
+import { readLifecycle } from "../../../storage/lifecycle-file.js";
 import { nodeRepository, type Repository } from "../../backups/adapters/config-file.js";
 import { BackupError } from "../../backups/state/errors.js";
 import type { RestorePlan } from "../../backups/state/plan.js";
@@ -74,7 +74,7 @@ export const restore: StepTasks = {
   /** A killed task may have left its server running, and an overwritten node needs the space for its re-clone. */
   async undo({ config }) {
     await endServersIn(stagingDirectory(config.server.pgdata));
-    if (readPhase(config.stateDir) !== null) await removeStaged(config.server.pgdata);
+    if (readLifecycle(config.stateDir).journal?.kind === "rejoin") await removeStaged(config.server.pgdata);
     return {};
   },
 };

@@ -3,13 +3,10 @@ import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { readVoteOnlyConfig, saveVoteOnlyConfig } from "../../../../src/agent/adapters/vote-only-config.js";
-import { serveVoteOnly } from "../../../../src/agent/adapters/vote-only-run.js";
-import type { Agent } from "../../../../src/agent/agent.js";
 import { witnessConfig } from "../../../../src/cli/service/witness.js";
 import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
 import { migrateNode } from "../../../../src/storage/index.js";
 import { temporaryDir } from "../../storage/helpers.js";
-import { SteppedClock } from "../stepped-clock.js";
 
 function configOf(stateDir: string): AgentConfig {
   const flags = { nodeId: "b", peers: "a=h1:7400,b=h2:7400", raftPort: 7400, httpPort: 8008, listenAddresses: "*" };
@@ -66,54 +63,4 @@ test("a configuration that is missing or not understood is an error that names t
     await writeFile(join(stateDir, "rejoin.agent"), text);
     await assert.rejects(readVoteOnlyConfig(stateDir, "rejoin"), { code: "no-configuration" });
   }
-});
-
-/** Starts an agent between two starts of its server. The others do not need its vote, and it has heard nothing yet. */
-function betweenStarts() {
-  const components = {
-    clock: new SteppedClock(),
-    lastCommit: { isSendingWal: false },
-    serverStatus: { rejoining: false },
-    reconciler: { isRecloneAsked: false },
-    gossipTable: { isNew: true },
-    readBarrier: { caughtUp: false },
-    startBlocker: { isOutdated: false },
-  };
-  let hasExited = false;
-  const agent = {
-    components,
-    isMissed: false,
-    config: () => ({ stateDir: "/nonexistent", server: { pgdata: "/nonexistent" } }),
-    view: () => ({}),
-    terminate: () => {
-      hasExited = true;
-    },
-  };
-  void serveVoteOnly(agent as unknown as Agent, { duty: "start" }, () => undefined);
-  const exitsWithin = async (ms: number) => {
-    await components.clock.advance(ms);
-    return hasExited;
-  };
-  return { ...components, exitsWithin };
-}
-
-test("an agent between two starts stays until it has caught up with the log", async () => {
-  const { readBarrier, exitsWithin } = betweenStarts();
-  assert.equal(await exitsWithin(2500), false);
-  readBarrier.caughtUp = true;
-  assert.equal(await exitsWithin(500), true);
-});
-
-test("it waits no longer than a lease for a majority", async () => {
-  const { gossipTable, exitsWithin } = betweenStarts();
-  assert.equal(await exitsWithin(2500), false);
-  gossipTable.isNew = false;
-  assert.equal(await exitsWithin(500), true);
-});
-
-test("it leaves its exit to the start blocker if its data is outdated", async () => {
-  const { readBarrier, startBlocker, exitsWithin } = betweenStarts();
-  readBarrier.caughtUp = true;
-  startBlocker.isOutdated = true;
-  assert.equal(await exitsWithin(5000), false);
 });

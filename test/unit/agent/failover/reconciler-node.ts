@@ -25,9 +25,10 @@ import type { ControlState } from "../../../../src/control/state/control-state.j
 import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
 import type { Report } from "../../../../src/control/state/promotion.js";
 import type { Token } from "../../../../src/control/values/token.js";
+import type { RejoinIntent } from "../../../../src/lifecycle/order.js";
+import type { Lifecycle } from "../../../../src/lifecycle/record.js";
 import type { ServerObservation } from "../../../../src/postgres/observation.js";
 import { formatSyncList } from "../../../../src/postgres/replication/sync-standbys.js";
-import type { RejoinIntent } from "../../../../src/postgres/start-orders.js";
 import type { LocalServer } from "../../../../src/postgres/types.js";
 import { emptyNodeState } from "../../../../src/storage/node-state.js";
 import type { NodeState } from "../../../../src/storage/types.js";
@@ -261,8 +262,9 @@ export class Node {
           this.events.push(`saved ${state.pledge} ${state.pointedAt} ${state.promotedUnder}`);
         },
         readFile: async (name: string) => this.files.get(name) ?? null,
-        writeFile: async (_name: string, text: string) => {
-          this.intents.push(JSON.parse(text));
+        updateLifecycle: async (change: (record: Lifecycle) => Lifecycle) => {
+          this.intents.push(change({}).order as RejoinIntent);
+          return {};
         },
       },
       link: {

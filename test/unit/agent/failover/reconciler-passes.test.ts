@@ -6,7 +6,7 @@ import { ServerError } from "../../../../src/postgres/errors.js";
 import type { ServerObservation } from "../../../../src/postgres/observation.js";
 import { unreachable } from "../../../../src/postgres/observe/observe.js";
 import type { UpstreamAccess } from "../../../../src/postgres/standby-cluster/types.js";
-import { adoptionFile } from "../../../../src/postgres/start-orders.js";
+import { adoptionFile } from "../../../../src/postgres/state-files.js";
 import type { NodeState } from "../../../../src/storage/types.js";
 import { type Cluster, newCluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { current, history, server, standbyCluster } from "../../control/standby-cluster/builders.js";

@@ -15,7 +15,7 @@ import { unresponsiveFinding } from "../../../../src/control/server/volumes/find
 import type { Finding } from "../../../../src/control/values/findings.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { formatToken } from "../../../../src/control/values/token.js";
-import type { RejoinIntent } from "../../../../src/postgres/start-orders.js";
+import type { RejoinIntent } from "../../../../src/lifecycle/order.js";
 import { emptyNodeState } from "../../../../src/storage/node-state.js";
 import type { NodeState } from "../../../../src/storage/types.js";
 import { steadyCluster } from "../../control/fixtures.js";
@@ -67,9 +67,10 @@ class FormerPrimary extends ScriptedNode {
       link: new FakeSupervisor().link,
       postmaster: { stop: () => void this.step("stop"), waitForShutdownCheckpoint: hang, endBackends: () => 0 },
       store: {
-        writeFile: async (_name, text) => {
+        updateLifecycle: async (change) => {
           await this.step("intent");
-          this.intent = JSON.parse(text);
+          this.intent = change({}).order as RejoinIntent;
+          return {};
         },
       },
     });

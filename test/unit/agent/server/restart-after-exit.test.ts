@@ -12,7 +12,7 @@ test("a restart in place cannot be planned once the server has exited", async ()
       state: () => state,
       submit: async () => ({ ok: true }),
       sendGossip: () => {},
-      store: { readFile: async () => null, writeFile: async () => {} },
+      store: { updateLifecycle: async () => ({}) },
       driver: { refusalOf: () => null } as unknown as RestartInPlaceOptions["driver"],
       postmaster: { unloggedFiles: async () => [] },
       server: { describeUnlogged: async () => [] },

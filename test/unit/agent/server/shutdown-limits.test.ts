@@ -30,7 +30,7 @@ function stopping(checkpoint: ShutdownProgress["checkpoint"], describe: (second:
     state: () => cluster.state,
     lease: { forget: () => {} },
     link: new FakeSupervisor().link,
-    store: { writeFile: async () => {} },
+    store: { updateLifecycle: async () => ({}) },
     postmaster: {
       stop: (mode) => mode === "immediate" && events.push(`immediate at ${second()}`),
       shutdownProgress: () => ({

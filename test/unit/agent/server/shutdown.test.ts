@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { Shutdown } from "../../../../src/agent/server/shutdown.js";
 import type { Member } from "../../../../src/control/state/member.js";
 import { formatToken } from "../../../../src/control/values/token.js";
-import type { RejoinIntent } from "../../../../src/postgres/start-orders.js";
+import type { RejoinIntent } from "../../../../src/lifecycle/order.js";
 import { newMember, steadyCluster, tags } from "../../control/fixtures.js";
 import { configOf, FakeSupervisor, LogLines, nodeContext } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";
@@ -20,7 +20,7 @@ test("a slow shutdown is aborted in a switchover, but not in a restart", async (
       log: new LogLines().logger,
       lease: { forget: () => {} },
       state: () => steadyCluster().state,
-      store: { writeFile: async () => {} },
+      store: { updateLifecycle: async () => ({}) },
       link: new FakeSupervisor().link,
       postmaster: {
         stop: (mode) => stops.push(mode),
@@ -57,8 +57,9 @@ function replacedPrimary(site = "east") {
     lease: { forget: () => {} },
     link: new FakeSupervisor().link,
     store: {
-      writeFile: async (_name, text) => {
-        written = String(text);
+      updateLifecycle: async (change) => {
+        written = JSON.stringify(change({}).order);
+        return {};
       },
     },
     postmaster: {
@@ -143,7 +144,7 @@ test("in a switchover, lagging receivers are signaled after 2 s, and again until
     clock,
     lease: { forget: () => {} },
     link: new FakeSupervisor().link,
-    store: { writeFile: async () => {} },
+    store: { updateLifecycle: async () => ({}) },
     postmaster: {
       stop: () => {},
       waitForShutdownCheckpoint: async () => "0/300",

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { ownPaths, requireIncludes } from "../../../../src/cli/node/cloned-paths.js";
 import { clone } from "../../../../src/postgres/bootstrap/clone.js";
-import { isHalfClone } from "../../../../src/postgres/prepare/journal.js";
+import { isHalfClone } from "../../../../src/postgres/prepare/state.js";
 import { crc32c } from "../../../../src/storage/crc32c.js";
 import { temporaryDir } from "../../storage/helpers.js";
 

@@ -43,6 +43,8 @@ function start(t: TestContext, script: string): Run {
 
 const main = fileURLToPath(new URL("../../../../src/app/cli-main.js", import.meta.url));
 
+const order = { duty: "start", hasBackups: false, failedStarts: 1 } as const;
+
 const isGone = (pid: number) => !existsSync(`/proc/${pid}`);
 
 test("the agent has exited when end() resolves, even if it is unresponsive", async (t) => {
@@ -99,19 +101,25 @@ test("an agent that votes before a start runs until it exits or times out, and i
   const vote = async (script: string, failedAgoMs: number) => {
     const note = 'require("fs").appendFileSync(process.argv[2] + "/runs", process.argv.slice(3) + "\\n");';
     const program = [process.execPath, "-e", `${note}${script}`];
-    await voteWhileMissed({ stateDir, program, warn: (text) => assert.fail(text) }, failedAgoMs);
+    await voteWhileMissed({ stateDir, order, program, warn: (text) => assert.fail(text) }, failedAgoMs);
   };
   await vote("process.exit(0)", 0);
   await vote("process.exit(1)", 0);
   await vote("process.exit(0)", 20_000);
-  assert.equal(readFileSync(join(stateDir, "runs"), "utf8"), "--while-missed\n".repeat(2));
+  assert.equal(readFileSync(join(stateDir, "runs"), "utf8"), `${JSON.stringify(order)}\n`.repeat(2));
 });
 
 test("an agent that is handing over WAL postpones the next start", async (t) => {
   const refresh = t.mock.method(Object.getPrototypeOf(setTimeout(() => undefined)), "refresh");
-  const program = [process.execPath, "-e", "console.log()"];
-  await voteWhileMissed({ stateDir: "/", program, warn: (text) => assert.fail(text) }, 0);
+  const program = [process.execPath, "-e", 'console.log(`{"isBusy":true}`)'];
+  await voteWhileMissed({ stateDir: "/", order, program, warn: (text) => assert.fail(text) }, 0);
   await waitFor("the pause to start over", () => refresh.mock.callCount() > 0);
+});
+
+test("only what the agent says is its verdict, whatever its exit status", async (t) => {
+  const saying = start(t, 'console.log(JSON.stringify({ verdict: { kind: "standby" } })); process.exitCode = 1');
+  assert.deepEqual([await saying.standIn.finished, saying.pids().length], [{ kind: "standby" }, 1]);
+  assert.equal(await start(t, "").standIn.finished, null);
 });
 
 test("a program that cannot be started causes a warning", async () => {

@@ -11,9 +11,10 @@ import {
 } from "../../../../src/postgres/directory/places.js";
 import type { SwapOptions } from "../../../../src/postgres/generation/swap.js";
 import { currentLayout, removeRemains, swapData } from "../../../../src/postgres/generation/swap.js";
-import { journalPath, writeJournal } from "../../../../src/postgres/prepare/journal.js";
 import { differencesFile } from "../../../../src/storage/differences.js";
 import { migrateNode } from "../../../../src/storage/index.js";
+import { readLifecycle } from "../../../../src/storage/lifecycle-file.js";
+import { addToLifecycle } from "../../../support/lifecycle.js";
 
 const root = mkdtempSync(join(tmpdir(), "swap-"));
 after(() => rmSync(root, { recursive: true }));
@@ -58,7 +59,7 @@ test("data without the committed checkpoint is not swapped in", async () => {
 const layoutOf = ({ pgdata, stateDir }: SwapOptions) => currentLayout(pgdata, stateDir);
 
 function begin(node: SwapOptions): void {
-  writeJournal(node.stateDir, { format: 1, kind: "swap", phase: "move-out", layout: layoutOf(node) });
+  addToLifecycle(node.stateDir, { journal: { format: 1, kind: "swap", phase: "move-out", layout: layoutOf(node) } });
 }
 
 /** Leaves the files as release 0.4.0 does when it is killed after recording `phase`. */
@@ -69,10 +70,10 @@ async function beginAsReleased(node: SwapOptions, phase: string, killAt: string)
     swapData(node, (name) => assert.notEqual(name, killAt)),
     { code: "ERR_ASSERTION" },
   );
-  rmSync(journalPath(node.stateDir), { force: true });
+  rmSync(join(node.stateDir, "lifecycle"), { force: true });
   write(swapFile(node.pgdata), `${JSON.stringify({ phase, layout })}\n`);
   if (phase === "retire")
-    write(journalPath(node.stateDir), '{"format":1,"phase":"rebuild","from":null,"recovered":false}\n');
+    write(join(node.stateDir, "rejoin.phase"), '{"format":1,"phase":"rebuild","from":null,"recovered":false}\n');
   await migrateNode(node);
 }
 
@@ -104,7 +105,7 @@ test("a journal that has outlasted the staged data swaps nothing", async () => {
   rmSync(stagingDirectory(node.pgdata), { recursive: true });
   assert.equal(await swapData(node), false);
   assert.equal(readFileSync(join(node.pgdata, "global/pg_control"), "utf8"), "old");
-  assert.ok(!existsSync(journalPath(node.stateDir)));
+  assert.deepEqual(readLifecycle(node.stateDir), {});
 });
 
 async function killAtEachStep(start: (node: SwapOptions) => void | Promise<void>): Promise<void> {
@@ -122,7 +123,7 @@ async function killAtEachStep(start: (node: SwapOptions) => void | Promise<void>
     if (existsSync(join(pgdata, "PG_VERSION"))) assert.equal(new Set(files.map(read)).size, 1, `after ${limit} steps`);
 
     assert.equal(await swapData(node), true);
-    assert.ok(!existsSync(journalPath(stateDir)));
+    assert.deepEqual(readLifecycle(stateDir), {});
     await removeRemains(pgdata);
     assert.deepEqual(files.map(read), ["new", "new", "new", "new"]);
     assert.deepEqual(

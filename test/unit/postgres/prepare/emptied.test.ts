@@ -3,6 +3,7 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
+import type { RejoinIntent } from "../../../../src/lifecycle/order.js";
 import {
   emptiedReason,
   lostByReclone,
@@ -10,7 +11,6 @@ import {
   refuseReturnedData,
 } from "../../../../src/postgres/prepare/consent.js";
 import { isEmptied, requestReclone, requireMounts } from "../../../../src/postgres/prepare/emptied.js";
-import { readPhase, writeJournal } from "../../../../src/postgres/prepare/journal.js";
 import { readNodeFiles, restoreNodeFiles } from "../../../../src/postgres/prepare/node-files.js";
 import {
   readSavedNode,
@@ -19,8 +19,6 @@ import {
   startConfigFile,
 } from "../../../../src/postgres/prepare/saved-node.js";
 import { placeSpaces } from "../../../../src/postgres/prepare/spaces.js";
-import { readIntent } from "../../../../src/postgres/prepare/state.js";
-import type { RejoinIntent } from "../../../../src/postgres/start-orders.js";
 import {
   emptyNodeState,
   formatStateDir,
@@ -28,6 +26,8 @@ import {
   readNodeState,
   writeNodeState,
 } from "../../../../src/storage/index.js";
+import { formatLifecycle, readLifecycle } from "../../../../src/storage/lifecycle-file.js";
+import { addToLifecycle } from "../../../support/lifecycle.js";
 
 const intent: RejoinIntent = {
   format: 1,
@@ -72,11 +72,11 @@ function emptiedNode(context: TestContext, stateDir = "data/pg_replica") {
 }
 
 test("a directory with any part of a database, or with an unfinished clone, has not been emptied", (context) => {
-  for (const path of ["PG_VERSION", "base/1/1259", "global/pg_control", "pg_replica/rejoin.phase"]) {
+  for (const path of ["PG_VERSION", "base/1/1259", "global/pg_control", "pg_replica/lifecycle"]) {
     const { node, write } = emptiedNode(context);
     write("lost+found/1");
     assert.equal(isEmptied(node), true);
-    write(path, '{"format":1,"kind":"clone","phase":"copy"}');
+    write(path, formatLifecycle({ journal: { format: 1, kind: "clone", phase: "copy" } }));
     assert.equal(isEmptied(node), false, path);
   }
 });
@@ -84,13 +84,15 @@ test("a directory with any part of a database, or with an unfinished clone, has 
 test("an unfinished rejoin continues unless its directory was emptied too", async (context) => {
   const { node, write, pgdata } = emptiedNode(context, "state");
   await formatStateDir(node.stateDir, meta);
-  writeJournal(node.stateDir, { format: 1, kind: "rejoin", phase: "ready", from: null, recovered: false });
+  addToLifecycle(node.stateDir, {
+    journal: { format: 1, kind: "rejoin", phase: "ready", from: null, recovered: false },
+  });
   write("postgresql.auto.conf");
   assert.equal(isEmptied(node), false);
   fs.rmSync(pgdata, { recursive: true });
   assert.equal(isEmptied(node), true);
   await requestReclone(node, intent);
-  assert.equal(readPhase(node.stateDir), null);
+  assert.equal(readLifecycle(node.stateDir).journal, undefined);
 });
 
 test("a directory whose volume is no longer mounted is refused", async (context) => {
@@ -104,7 +106,7 @@ test("a node that has lost its state directory gets a new identity in the same c
   await requestReclone(node, intent);
   const found = await readMeta(node.stateDir);
   assert.deepEqual([found?.clusterId, found?.raftId], ["c", 0]);
-  assert.deepEqual(readIntent(node.stateDir), intent);
+  assert.deepEqual(readLifecycle(node.stateDir).order, intent);
 });
 
 test("a surviving state directory keeps its identity, gives up its position, and rejects an older primary", async (context) => {
@@ -112,7 +114,7 @@ test("a surviving state directory keeps its identity, gives up its position, and
   await formatStateDir(node.stateDir, meta);
   await writeNodeState(node.stateDir, { ...emptyNodeState, pledge: "3.9" });
   await assert.rejects(requestReclone(node, { ...intent, token: "2.5" }), { code: "PREPARE_SOURCE_NOT_READY" });
-  assert.equal(readIntent(node.stateDir), null);
+  assert.equal(readLifecycle(node.stateDir).order, undefined);
   await requestReclone(node, intent);
   assert.deepEqual(await readMeta(node.stateDir), meta);
   assert.deepEqual(await readNodeState(node.stateDir), { ...emptyNodeState, pledge: "3.9", rejoin: "3.9" });
