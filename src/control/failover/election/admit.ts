@@ -143,7 +143,8 @@ function judge(input: LeaderInput, claim: Claim, claims: readonly Claim[], answe
   if (mayBeContradicted(input, answers)) {
     return { ceiling: null, remark: "it was restarted, and counts once the other nodes have answered or are given up" };
   }
-  const rival = highest(answers.flatMap((other) => asRival(state, other, isOwnWal) ?? []));
+  const isAgainstWriter = isOwnWal && hasBeenFollowed(state, claim);
+  const rival = highest(answers.flatMap((other) => asRival(state, other, isAgainstWriter) ?? []));
   const isOutweighed = rival !== undefined && comparePoints(rival, verdict.ceiling) > 0;
   return isOutweighed
     ? { ceiling: rival, remark: `it was restarted, and another node has WAL up to ${rival.lsn}` }
@@ -188,6 +189,12 @@ function asRival(state: ControlState, claim: Claim, isAgainstWriter: boolean): P
 /** Whether the node was the primary that wrote the end of this WAL, or was chosen to be. */
 function hasWritten(state: ControlState, { node, token }: Claim): boolean {
   return node === state.lastGranted?.holder || node === promotionOf(state, token)?.holder;
+}
+
+/** False for a node that was chosen, but whose WAL no standby can have received. */
+function hasBeenFollowed(state: ControlState, { node, token }: Claim): boolean {
+  const followable = state.current && lastFollowable(state, state.current);
+  return [token, followable].some((one) => promotionOf(state, one)?.holder === node);
 }
 
 /** Whether the node has gossiped earlier that it had more WAL on its disk. */

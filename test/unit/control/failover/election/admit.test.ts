@@ -224,6 +224,17 @@ test("WAL that a former primary has replayed and then lost does not hold up the 
   assert.equal(elect(cluster, { 1: short, 2: restarted, 3: restarted }), "promote 2");
 });
 
+test("nor does it hold up a restarted standby that was chosen, and that no node has followed yet", () => {
+  const cluster = quorumCluster();
+  const { first: token } = cluster;
+  cluster.begin();
+  cluster.promote(2, token);
+  cluster.apply({ type: "grant", token: cluster.state.current as Token });
+  cluster.begin();
+  const short = position({ token, lsn: "0/100", damagedUpTo: "0/300", dataCheck: "short", isUnverified: true });
+  assert.equal(elect(cluster, { 1: short, 2: restartedAt(token, "0/200"), 3: short }), "promote 2");
+});
+
 // Checks invariant crash-keeps-commits.
 test("in asynchronous mode, a primary that checks its data files gets its recovery timeout before its commits are given up", () => {
   const cluster = steadyCluster();
