@@ -100,11 +100,12 @@ export async function callHolder(dir: string, request: string): Promise<{ pid: n
 
 /** Longer than a write to a slow disk. */
 const briefWaitMs = 60_000;
+const briefPollMs = 2;
 
 /** Serializes the changes of one file between the processes of a node. @throws StorageError */
 export async function lockBriefly(dir: string, file: string): Promise<AsyncDisposable> {
   const [path, name] = [join(dir, file), `${await lockName(dir)}.${file}`];
-  for (const deadline = performance.now() + briefWaitMs; performance.now() < deadline; await sleep(pollMs)) {
+  for (const deadline = performance.now() + briefWaitMs; performance.now() < deadline; await sleep(briefPollMs)) {
     const server = await bind(name, path, (socket) => socket.destroy());
     if (server !== null) return server;
   }
