@@ -99,7 +99,9 @@ export function unreplicatedFrom(
   const timeline = promotionOf(state, token)?.timeline ?? null;
   const positions = state.members.flatMap((member) => {
     const reported = gossip.get(member.id)?.gossip;
-    if (member.id === selfId || !isElectable(member) || reported?.role !== "standby") return [];
+    // A standby that rejects connections counts as stopped, but has a replay position once it is at rest.
+    const isStandby = reported?.role === "standby" || reported?.role === "stopped";
+    if (member.id === selfId || !isElectable(member) || !isStandby) return [];
     return tokensEqual(reported.token, token) && reported.timeline === timeline ? [reported.replayLsn] : [];
   });
   const lsn = positions

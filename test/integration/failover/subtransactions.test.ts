@@ -11,8 +11,8 @@ import { asynchronous, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
-import { crashForGood, nextPrimary, stopStreaming } from "../../support/crash.js";
-import { freezeReceivers } from "../../support/freeze.js";
+import { killSenders, nextPrimary, stopStreaming } from "../../support/crash.js";
+import { freeze, freezeReceivers } from "../../support/freeze.js";
 import { checkpointWithSubtransactions } from "../../support/subtransactions.js";
 
 // One of them has the old primary write more than a failover may lose.
@@ -105,12 +105,14 @@ scenario("standbys that reject connections fetch a crashed primary's last WAL, a
     const scene = await stopStreaming(cluster, restartStandbys);
     const insert = `INSERT INTO ${scene.table} VALUES (1)`;
     for (const text of [insert, "SELECT pg_switch_wal()", insert]) await ask(cluster, primary, text);
-    const repair = await crashForGood(scene);
+    // Without a service to restart it, the server stays down, and its agent goes on offering the WAL.
+    const thaw = freeze(scene.old.supervisorPid ?? assert.fail("the service has exited"));
     try {
+      killSenders(scene);
       const next = await nextPrimary(cluster, scene.before, standbys);
       assert.deepEqual(await ask(cluster, next.primary, `TABLE ${scene.table}`), [{ id: 1 }, { id: 1 }]);
     } finally {
-      await repair();
+      thaw();
     }
   });
   await cluster.waitForHealthy(60_000);

@@ -197,6 +197,8 @@ test("the search for commits starts at the best replay position of a standby wit
   assert.deepEqual(from({ token, replayLsn: "0/A00", receiveLsn: "0/2000" }, { token }), { timeline: 2, lsn: "0/A00" });
   assert.deepEqual(from({ token, replayLsn: "0/A00", timeline: 3 }, { token }), { timeline: 2, lsn: "0/200" });
   assert.equal(from({}, {}), null);
+  const rejecting = { token, role: "stopped" } as const;
+  assert.deepEqual(from(rejecting, { ...rejecting, replayLsn: null }), { timeline: 2, lsn: "0/200" });
 });
 
 test("doctor warns of a crash_recovery_timeout that is too short to save anything", () => {
