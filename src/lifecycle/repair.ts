@@ -119,9 +119,13 @@ export class Repair {
   }
 
   async update(change: (record: Lifecycle) => Lifecycle): Promise<void> {
-    // Repeat the order, in case an agent that was still starting has withdrawn it since this rejoin read it.
     const { order } = this.#record;
-    this.#record = await this.#update((record) => change({ ...record, ...(order && { order }) }));
+    this.#record = await this.#update((record) => {
+      // An agent that was still running may have withdrawn the order since this rejoin read it, or have given another.
+      if (record.order !== undefined && JSON.stringify(record.order) !== JSON.stringify(order))
+        throw new Error("the agent has ordered another rejoin meanwhile");
+      return change({ ...record, ...(order && { order }) });
+    });
   }
 
   async enter(

@@ -10,7 +10,7 @@ import { dutyOf, type Lifecycle, lifecycleSchema } from "../lifecycle/record.js"
 import { realDisk, writeFileAtomically } from "./disk.js";
 import { readFileIfThere } from "./durable-file.js";
 import { attempt, isFullDisk, StorageError } from "./errors.js";
-import { useSpare } from "./spare.js";
+import { keepSpare, useSpare } from "./spare.js";
 import { lockBriefly } from "./state-dir-lock.js";
 
 /** extension/pg_replica.c reads this file too. */
@@ -54,11 +54,15 @@ export async function updateLifecycle(stateDir: string, change: (record: Lifecyc
   await using _lock = await lockBriefly(stateDir, lifecycleFile);
   const before = await loadLifecycle(stateDir);
   const record = change(before);
-  if (isDeepStrictEqual(record, before)) return record;
+  if (isDeepStrictEqual(record, before)) {
+    // A writer that was killed may have left this record in memory only.
+    await attempt(stateDir, "syncing the directory", () => realDisk.syncDirectory(stateDir));
+    return record;
+  }
   // A full volume must not keep a node from giving up its rejoin, or from ending it.
   await save(stateDir, record).catch(async (error: unknown) => {
     if (!isFullDisk(error) || !(await useSpare(stateDir))) throw error;
-    await save(stateDir, record);
+    await save(stateDir, record).finally(() => keepSpare(stateDir).catch(() => undefined));
   });
   return record;
 }

@@ -91,12 +91,13 @@ export async function runForceQuorum(
       "Name the data directory of a member.",
     );
   }
-  refuseHalfRejoined(stateDir);
   await refuseSuperseded(stateDir);
   // Wait for the lock. The agent of a recently stopped server may still be voting, and releases it on request.
   const lock = await lockStateDir(stateDir, agentTimeoutMs);
   try {
     const { initial, state } = await readState(stateDir);
+    // Only now have the files of an earlier release been converted.
+    refuseHalfRejoined(stateDir);
     const own = state.members.find(({ id }) => id === meta.raftId);
     const config = lastConfiguration(initial);
     if (own === undefined || !config.voters.includes(own.id)) {

@@ -185,9 +185,9 @@ export function addInternalCommands(program: Command): void {
       await (await import("../../agent/adapters/main.js")).runAgent(() => builtInParts);
     });
   program
-    .command("stand-in <state-directory> [question]", { hidden: true })
+    .command("stand-in <state-directory> <question>", { hidden: true })
     .description("vote for a node while its server cannot run (started by prepare)")
-    .action(async (stateDir: string, question = '{"duty":"rejoin"}') => {
+    .action(async (stateDir: string, question: string) => {
       const { runVoteOnlyAgent } = await import("../../agent/adapters/vote-only.js");
       await runVoteOnlyAgent(stateDir, JSON.parse(question), exitCodes.refused);
     });

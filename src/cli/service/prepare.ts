@@ -249,8 +249,11 @@ class Preparation implements Record<StartStep, () => Promise<Verdict | null> | P
     // A ticket that is already there may come from a snapshot, after which the server has written more WAL.
     discardStartTicket(stateDir);
     // The claim can take a while, during which someone may have started the server.
-    if (permit !== null && (await cleanShutdownLsn(pgdata)) === permit) await writeStartTicket(pgdata, stateDir);
-    else if (await prepareAdoptedStart(pgdata, stateDir))
+    if (permit !== null && (await cleanShutdownLsn(pgdata)) === permit) {
+      await writeStartTicket(pgdata, stateDir).catch((error: unknown) =>
+        this.#warn(`cannot restart as the primary, so starting as a standby: ${describeError(error)}`),
+      );
+    } else if (await prepareAdoptedStart(pgdata, stateDir))
       this.terminal.note("the adopted database starts without recovery, to keep its unlogged tables");
     await noteTablespaces(pgdata, stateDir, this.#warn);
   }

@@ -34,7 +34,9 @@ export function isHalfClone(pgdata: string): boolean {
 /** Whether only the state directory says that the data is unusable, because it is held or being replaced. */
 export function isDataUnusable(stateDir: string): boolean {
   const { hold, journal } = readLifecycle(stateDir);
-  return hold !== undefined || journal !== undefined;
+  // A command that root runs does not convert the files of an earlier release.
+  const isUnconverted = ["rejoin.hold", "rejoin.phase"].some((name) => existsSync(join(stateDir, name)));
+  return hold !== undefined || journal !== undefined || isUnconverted;
 }
 
 /**

@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { after } from "node:test";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { readLifecycle } from "../../../src/storage/lifecycle-file.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
@@ -132,7 +133,9 @@ scenario("a cluster without a primary is restored to the end of its archive", as
   assert.deepEqual((await rowsEverywhere(cluster)).slice(0, 6), [1, 2, 3, 5, 6, 8]);
   const remains = () =>
     cluster.nodes.flatMap(({ pgdata }) => readdirSync(pgdata, { recursive: true, encoding: "utf8" }));
-  const isTidy = async () => !remains().some((path) => /pgsql_tmp\.(staged|retired|swap)$|rejoin\.hold$/.test(path));
+  const isTidy = async () =>
+    !remains().some((path) => /pgsql_tmp\.(staged|retired|swap)$/.test(path)) &&
+    cluster.nodes.every(({ pgdata }) => readLifecycle(`${pgdata}/pg_replica`).hold === undefined);
   await waitFor("the replaced data to be deleted", isTidy);
 });
 

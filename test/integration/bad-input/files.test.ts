@@ -121,7 +121,7 @@ describe("bad input: files and ports of a node", () => {
       );
       const ran = await node.runServer();
       assert.equal(ran.code, 1, ran.text);
-      assert.match(ran.text, /FATAL: .*pg_replica: could not stat file "\S+rejoin\.json": Permission denied/);
+      assert.match(ran.text, /FATAL: .*pg_replica: could not read file "\S+lifecycle": Permission denied/);
       assert.match(ran.text, /HINT: .*The server's user must be able to read the directory pg_replica\.state_dir/);
     } finally {
       chmodSync(node.stateDir, mode);

@@ -283,7 +283,7 @@ describe("prepare", () => {
       await node.prepare({ killAt: "deleted" });
       await node.ask(source, { method: "rebuild" });
       const waiting = node.prepare({ sourceDeadlineMs: 120_000 });
-      await waitFor("the failed copy", () => readLifecycle(node.stateDir).damagedSource);
+      await waitFor("the failed copy", () => readLifecycle(node.stateDir).damagedSource === source.name);
       assert.ok(!existsSync(join(node.pgdata, "PG_VERSION")));
       writeFileSync(join(node.stateDir, damageAcceptedFile), "");
       const accepted = await waiting;

@@ -40,7 +40,6 @@ async function crashInEachState(cluster: DemoCluster, node: DemoNode): Promise<s
     await node.killHost();
     node.startHost();
   }
-  console.log(seen);
   return seen;
 }
 

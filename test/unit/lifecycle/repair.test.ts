@@ -61,3 +61,8 @@ test("a rejoin that has begun keeps its order, although a late agent has withdra
   await repair.enter("recover");
   assert.deepEqual(stored, { order, journal: journalIn("recover") });
 });
+
+test("a rejoin ends instead of overwriting a newer order", async () => {
+  const repair = new Repair({ order }, async (change) => change({ order: { ...order, method: "rebuild" } }));
+  await assert.rejects(repair.enter("recover"), /ordered another rejoin/);
+});

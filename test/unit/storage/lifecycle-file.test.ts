@@ -24,15 +24,17 @@ test("changes that are made at the same time all last", async (t) => {
   assert.deepEqual(readLifecycle(dir), Object.assign({}, ...changes));
 });
 
-test("on a full volume, a change takes the reserved space, and without any it fails and changes nothing", async (t) => {
+test("on a full volume, a change takes the reserved space, and if that does not help it fails and changes nothing", async (t) => {
   const dir = await temporaryDir(t);
   writeFileSync(join(dir, "spare"), "");
   const { create } = realDisk;
-  let isFull = () => readdirSync(dir).includes("spare");
+  const hasSpare = () => readdirSync(dir).includes("spare");
+  let isFull = hasSpare;
   t.mock.method(realDisk, "create", (path: string, mode: number) =>
     isFull() ? Promise.reject(Object.assign(new Error("no space"), { code: "ENOSPC" })) : create(path, mode),
   );
   await updateLifecycle(dir, () => ({ order }));
+  assert(hasSpare(), "the space is reserved again");
   isFull = () => true;
   await assert.rejects(
     updateLifecycle(dir, (record) => postponed(record, "2.5", "unclean")),

@@ -158,7 +158,9 @@ test("an unconfigured or non-member node does not vote, and this is reported onc
   const stateDir = mkdtempSync(join(tmpdir(), "pgr-"));
   t.after(() => rmSync(stateDir, { recursive: true, force: true }));
   const run = async () => {
-    const child = spawn(process.execPath, [main, "stand-in", stateDir], { stdio: ["pipe", "ignore", "pipe"] });
+    const child = spawn(process.execPath, [main, "stand-in", stateDir, '{"duty":"rejoin"}'], {
+      stdio: ["pipe", "ignore", "pipe"],
+    });
     let reported = "";
     child.stderr.on("data", (data: Buffer) => {
       reported += data.toString();
@@ -195,7 +197,9 @@ test("members that have all moved at once find each other by pg_replica.peers", 
     await storage.close();
     const flags = { nodeId: name, peers, raftPort: ports[at] ?? 0, httpPort: 0, listenAddresses: "127.0.0.1" };
     await saveVoteOnlyConfig(witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 }));
-    const child = spawn(process.execPath, [main, "stand-in", stateDir], { stdio: ["pipe", "ignore", "pipe"] });
+    const child = spawn(process.execPath, [main, "stand-in", stateDir, '{"duty":"rejoin"}'], {
+      stdio: ["pipe", "ignore", "pipe"],
+    });
     t.after(() => child.kill("SIGKILL"));
     child.stderr.on("data", (text: Buffer) => {
       reported += text.toString();
