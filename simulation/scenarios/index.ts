@@ -71,7 +71,7 @@ import {
   standbyOutsideSet,
 } from "./quorum.js";
 import { recloneFacts } from "./reclone-facts.js";
-import { interruptedReinit, reinitDuringClaim } from "./reinit.js";
+import { interruptedReinit, reinitBetweenStarts } from "./reinit.js";
 import { novoteTakenBack, removalIsUncommitted, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { repairs } from "./repairs.js";
 import { restarts } from "./restarts.js";
@@ -218,7 +218,7 @@ export const scenarios: readonly Scenario[] = [
   missedValidation,
   crashBeforeReload,
   interruptedReinit,
-  reinitDuringClaim,
+  reinitBetweenStarts,
   ...repairs,
   ...recloneFacts,
   turnsAfterReinit,

@@ -21,34 +21,20 @@ export const interruptedReinit: Scenario = {
   },
 };
 
-const claimToStartMeanMs = 9999;
-
-export const reinitDuringClaim: Scenario = {
-  name: "reinit-during-claim",
-  text: "A reinit that arrives while a former primary claims its restart permit is carried out before the server starts.",
-  knobs: { claimToStartMeanMs },
+export const reinitBetweenStarts: Scenario = {
+  name: "reinit-between-starts",
+  text: "A reinit that arrives between the failed starts of a server is carried out before the next one.",
   async run(script) {
-    const { cluster } = script;
-    // The claim must outlast the command with every seed.
-    const delay = cluster.delay.bind(cluster);
-    cluster.delay = (meanMs) => (meanMs === claimToStartMeanMs ? meanMs : delay(meanMs));
-    const former = await script.steady();
-    const node = former.config.nodeId;
+    const [, standby] = await script.pair();
     await script.sleep(script.leaseMs);
-    former.offUntilMs = Number.POSITIVE_INFINITY;
-    script.agent(former.id).command("restart", { node, inPlace: true, timeoutMs: 3 * script.leaseMs });
-    await script.successorOf(former);
-    // A few starts would skip `prepare`.
-    const { chance } = cluster;
-    cluster.chance = () => false;
-    script.switchOn(former.id);
-    await script.until("the claim", () => former.primaryStart.isClaiming);
-    cluster.chance = chance;
-    await script.sleep(claimToStartMeanMs / 2);
-    script.agent(former.id).command("reinit", { node });
-    await script.until("the order", () => former.rejoin);
-    script.expect(former.primaryStart.isClaiming, "the order to arrive during the claim");
-    await script.until("the rejoin to end", () => former.rejoin === null || former.alive);
-    script.expect(former.rejoin === null, "the copy to precede the start");
+    standby.stop("immediate");
+    standby.failedStarts = 3;
+    await script.until("the vote after a failed start", () => standby.question?.duty === "start");
+    await script.sleep(2 * script.leaseMs);
+    script.agent(standby.id).command("reinit", { node: standby.config.nodeId });
+    await script.until("the order", () => standby.rejoin);
+    script.expect(standby.question?.duty === "start", "the order to arrive between two starts");
+    await script.until("the rejoin to end", () => standby.rejoin === null || standby.alive);
+    script.expect(standby.rejoin === null, "the copy to precede the start");
   },
 };

@@ -64,7 +64,7 @@ test("the architecture page and the code tour name files that exist", () => {
 });
 
 test("the architecture page shows the import rules that the linter enforces", () => {
-  const rules = [...read("scripts/lint/layers.mjs").matchAll(/(\w+): \{ folders: \[(.*?)\]/g)];
+  const rules = [...read("scripts/lint/layers.mjs").matchAll(/(\w+): \{\s+folders: \[(.*?)\]/g)];
   const [section = ""] = captures(read("docs/internals/architecture.md"), /^## Layers$(.*?)^## /gms);
   const rows = [...section.matchAll(/^\| `(\w+)` \|.*\|(.*)\|$/gm)];
   const layer = ([, name, imports = ""]: RegExpMatchArray) => [name, captures(imports, /(\w+)/g)];
