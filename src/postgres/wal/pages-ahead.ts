@@ -18,6 +18,11 @@ import { isLittleEndian, viewOf } from "../formats/bytes.js";
 import type { ControlFileDetails } from "../formats/control-file.js";
 
 const chunkBytes = 1024 * 1024;
+/**
+ * Most files are small, so on a busy host the search mainly waits for the thread pool. More files at a time would take too many
+ * of its eight threads if the volume hangs.
+ */
+const filesAtOnce = 4;
 /** How far a file's modification time may lag behind the clock that has dated the checkpoint. */
 const clockSlackMs = 60_000;
 /** A segment of a permanent relation's main fork or visibility map. The free space map is not logged. */
@@ -53,15 +58,16 @@ export async function* filesAhead(
   control: Pick<ControlFileDetails, "checkpointAtMs" | "dataPageBytes">,
   { endLsn, trustsFileTimes, signal, onUnreadable }: PageSearch,
 ): AsyncGenerator<RelationFile> {
-  const buffer = Buffer.alloc(chunkBytes);
-  const isUnchanged = async (path: string) =>
-    trustsFileTimes && (await stat(path)).mtimeMs < control.checkpointAtMs - clockSlackMs;
-  const isAhead = async (path: string) =>
-    !(await isUnchanged(path)) && hasPageAfter(path, parseLsn(endLsn), control.dataPageBytes, buffer, signal);
-  const examine = async (path: string): Promise<boolean> => {
+  const buffers = Array.from({ length: filesAtOnce }, () => Buffer.alloc(chunkBytes));
+  const isAhead = async (path: string, buffer: Buffer) => {
+    const found = trustsFileTimes ? await stat(path) : null;
+    if (found !== null && (found.size === 0 || found.mtimeMs < control.checkpointAtMs - clockSlackMs)) return false;
+    return hasPageAfter(path, parseLsn(endLsn), control.dataPageBytes, buffer, signal);
+  };
+  const examine = async (path: string, buffer: Buffer): Promise<boolean> => {
     for (;;) {
       try {
-        return await isAhead(path).catch(orIfMissing(false));
+        return await isAhead(path, buffer).catch(orIfMissing(false));
       } catch (cause) {
         signal?.throwIfAborted();
         const error = new Error(`could not read file "${relative(pgdata, path)}": ${describeError(cause)}`, { cause });
@@ -74,16 +80,24 @@ export async function* filesAhead(
     const names = await readdir(directory).catch(orIfMissing([]));
     // Unlogged relations, which have an init fork, are emptied anyway, and their indexes can have made-up LSNs.
     const skipped = new Set(names.filter((name) => name.endsWith("_init")).map((name) => name.replace("_init", "")));
-    for (const name of names) {
-      signal?.throwIfAborted();
+    const [top = "", space = ""] = relative(pgdata, directory).split("/");
+    const place = {
+      tablespace: builtInTablespaces[top] ?? space,
+      database: top === "global" ? null : basename(directory),
+    };
+    const files = names.flatMap((name) => {
       const number = relationFile.exec(name)?.[1];
-      if (number === undefined || skipped.has(number)) continue;
-      const path = join(directory, name);
-      if (!(await examine(path))) continue;
-      skipped.add(number);
-      const [top = "", tablespace = ""] = relative(pgdata, directory).split("/");
-      const database = top === "global" ? null : basename(directory);
-      yield { path: relative(pgdata, path), tablespace: builtInTablespaces[top] ?? tablespace, database, number };
+      return number === undefined ? [] : [{ path: join(directory, name), number }];
+    });
+    for (let first = 0; first < files.length; first += filesAtOnce) {
+      signal?.throwIfAborted();
+      const batch = files.slice(first, first + filesAtOnce).filter(({ number }) => !skipped.has(number));
+      const areAhead = await Promise.all(batch.map(({ path }, at) => examine(path, buffers[at] as Buffer)));
+      for (const [at, { path, number }] of batch.entries()) {
+        if (!areAhead[at] || skipped.has(number)) continue;
+        skipped.add(number);
+        yield { ...place, path: relative(pgdata, path), number };
+      }
     }
   }
 }
