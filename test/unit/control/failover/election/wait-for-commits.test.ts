@@ -249,7 +249,7 @@ test("the time limit also starts in a cluster that has never had a primary", () 
   assert.equal(clock.sinceMs, 7);
 });
 
-test("the search for commits starts only from a running standby that could succeed the primary", () => {
+test("the search for commits starts only from the position of a standby that could succeed the primary", () => {
   const cluster = steadyCluster();
   const token = cluster.first;
   const startWith = (id: number, change: Partial<Gossip> = {}) => {
@@ -258,8 +258,8 @@ test("the search for commits starts only from a running standby that could succe
   };
   assert.equal(startWith(3), "0/A00");
   assert.equal(startWith(1), "0/200", "the primary's own crash recovery");
-  assert.equal(startWith(3, { role: "stopped" }), "0/200");
-  assert.equal(startWith(3, { replayLsn: null }), "0/200");
+  assert.equal(startWith(3, { role: "promoting" }), "0/200");
+  assert.equal(startWith(3, { role: "stopped", replayLsn: null }), "0/200");
   retag(cluster, 3, { nofailover: true });
   assert.equal(startWith(3), "0/200");
 });
