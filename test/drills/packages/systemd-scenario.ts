@@ -265,7 +265,8 @@ export function testUnderSystemd({ release, adopt, witness, publish }: Scenario)
   });
 
   it("the primary restarts in place, and the agent that outlives a standby's server votes during a new copy", async () => {
-    await whenAllowed(a, "switchover --candidate a");
+    // The earlier failovers may have chosen any node.
+    if ((await sql(a, "SELECT pg_is_in_recovery()")) === "t") await whenAllowed(a, "switchover --candidate a");
     await waitForHealthy();
     await whenAllowed(a, "restart a --in-place");
     await waitForHealthy();
