@@ -12,7 +12,7 @@
  */
 
 import { randomUUID } from "node:crypto";
-import { stat, unlink } from "node:fs/promises";
+import { readdir, readlink, stat, unlink } from "node:fs/promises";
 import { createConnection, createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -102,15 +102,35 @@ export async function callHolder(dir: string, request: string): Promise<{ pid: n
 const briefWaitMs = 60_000;
 const briefPollMs = 2;
 
-/** Serializes the changes of one file between the processes of a node. @throws StorageError */
-export async function lockBriefly(dir: string, file: string): Promise<AsyncDisposable> {
+/** Serializes the changes of one file between the processes of a node. @throws StorageError STORAGE_IN_USE, naming the holder */
+export async function lockBriefly(dir: string, file: string, waitMs = briefWaitMs): Promise<AsyncDisposable> {
   const [path, name] = [join(dir, file), `${await lockName(dir)}.${file}`];
-  for (const deadline = performance.now() + briefWaitMs; performance.now() < deadline; await sleep(briefPollMs)) {
+  for (const deadline = performance.now() + waitMs; ; await sleep(briefPollMs)) {
     const server = await bind(name, path, (socket) => socket.destroy());
     if (server !== null) return server;
+    if (performance.now() >= deadline) throw await stillLocked(path, name);
   }
-  const hint = "Check the disk, and whether an agent or prepare of this node is stopped or hung.";
-  throw new StorageError("STORAGE_IN_USE", path, "another process has not finished writing it", hint);
+}
+
+async function stillLocked(path: string, name: string): Promise<StorageError> {
+  const shownName = name.replace("\0", "@");
+  const pid = await findListener(shownName).catch(() => null);
+  const who = pid === null ? "another process" : `process ${pid}`;
+  const search = pid === null ? `To find that process, run as root: ss -xlp | grep -F ${shownName}. ` : "";
+  const hint = `${search}If it is waiting for the disk, repair the disk. Otherwise kill it, which cannot damage the file.`;
+  return new StorageError("STORAGE_IN_USE", path, `${who} has not released its lock`, hint);
+}
+
+/** Returns the process that has bound an abstract name. Null if it is hidden, like those of other users and containers. */
+async function findListener(shownName: string): Promise<number | null> {
+  // The last two columns are the inode and the name, which may be padded with zero bytes that also appear as "@".
+  const sockets = (await readText("/proc/net/unix")).split("\n").map((line) => line.replace(/@+$/, "").split(/ +/));
+  const links = new Set(sockets.filter((row) => row.at(-1) === shownName).map((row) => `socket:[${row.at(-2)}]`));
+  for (const pid of (await readdir("/proc")).filter((entry) => /^\d+$/.test(entry))) {
+    for (const fd of await readdir(`/proc/${pid}/fd`).catch(() => []))
+      if (links.has(await readlink(`/proc/${pid}/fd/${fd}`).catch(() => ""))) return Number(pid);
+  }
+  return null;
 }
 
 async function lockName(dir: string): Promise<string> {
