@@ -19,25 +19,12 @@ import {
 import { mountPointsOf } from "../../../src/postgres/volumes/mounts.js";
 import { crc32c } from "../../../src/storage/crc32c.js";
 import { waitFor } from "../../harness/wait.js";
+import { controlFileImage as image } from "./formats/control-file-image.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pg_replica-tools-"));
 after(() => rmSync(directory, { recursive: true, force: true }));
 
 describe("the reader of pg_control", () => {
-  const image = (version: number, crcAt: number, write: (bytes: Buffer) => void = () => undefined) => {
-    const bytes = Buffer.alloc(8192);
-    bytes.writeBigUInt64LE(7_000_000_000_000_000_001n, 0);
-    bytes.writeUInt32LE(version, 8);
-    bytes.writeUInt32LE(1, 16);
-    bytes.writeBigUInt64LE(0x1_0000_0028n, 32);
-    bytes.writeUInt32LE(3, 48);
-    bytes.writeDoubleLE(1234567, 208);
-    bytes.writeUInt32LE(16_777_216, 228);
-    write(bytes);
-    bytes.writeUInt32LE(crc32c(bytes.subarray(0, crcAt)), crcAt);
-    return bytes;
-  };
-
   it("computes CRC-32C", () => {
     assert.equal(crc32c(Buffer.from("123456789")), 0xe3069283);
   });
