@@ -2,46 +2,19 @@
 // @long
 
 import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
-import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
-import { dutyOf } from "../../../src/lifecycle/record.js";
-import { lifecycleFile, readLifecycle } from "../../../src/storage/lifecycle-file.js";
-import { lockBriefly } from "../../../src/storage/state-dir-lock.js";
-import { useCluster, watchLog } from "../../harness/scenario.js";
-import { waitFor, waitForText } from "../../harness/wait.js";
+import { readLifecycle } from "../../../src/storage/lifecycle-file.js";
+import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
-import { freezeReceivers } from "../../support/freeze.js";
+import { freeze, freezeReceivers } from "../../support/freeze.js";
+import { crashInEachState, crashTwice, lockLifecycle } from "../../support/lifecycle-crashes.js";
 import { waitForQuorumSet } from "../../support/quorum.js";
 import { waitUntilTrue } from "../../support/slots.js";
 
 const { underLoad } = useCluster();
-const deadlineMs = 120_000;
-
-/** Returns the states in which the host was killed. */
-async function crashInEachState(cluster: DemoCluster, node: DemoNode): Promise<string[]> {
-  const stateDir = join(node.pgdata, "pg_replica");
-  const stateNow = () => {
-    const record = readLifecycle(stateDir);
-    return [dutyOf(record), record.journal?.phase ?? record.outcome?.ending].join(" ").trim();
-  };
-  const seen = ["run"];
-  while (!seen.includes("run complete")) {
-    await waitFor(`a state after ${seen.join(", ")}`, () => !seen.includes(stateNow()), deadlineMs, 1);
-    // While the test has the record's lock, the node can do the work of this state, but cannot leave it.
-    await using _lock = await lockBriefly(stateDir, lifecycleFile);
-    seen.push(stateNow());
-    // A standby that does not stop cleanly would be re-cloned instead.
-    if (seen.at(-1) === "rewind") await waitFor("the server to stop", () => node.postmasterPid() === null, deadlineMs);
-    await node.killHost();
-    const log = await watchLog(cluster, node.name);
-    node.startHost();
-    await waitForText(log, /rejoin: |is ready to start|agent started/);
-    await node.killHost();
-    node.startHost();
-  }
-  return seen;
-}
 
 underLoad("a former primary is rewound, although its host is killed twice in each state", async (cluster, load) => {
   await waitForQuorumSet(cluster, 1, 2);
@@ -57,7 +30,7 @@ underLoad("a former primary is rewound, although its host is killed twice in eac
   receivers.end();
   await cluster.waitForPrimary(others);
   old.startHost();
-  const states = await crashInEachState(cluster, old);
+  const states = await crashInEachState(cluster, old, "run complete");
   assert(states.includes("rewind rewind"), states.join());
   await settle(load, "none");
   assert.deepEqual(await ask(cluster, old.name, "SELECT count(*)::int FROM cold"), [{ count: 1000 }]);
@@ -67,9 +40,34 @@ underLoad("a standby is re-cloned, although its host is killed twice in each sta
   const { primary } = await standing(cluster);
   const standby = cluster.node(names(cluster).find((name) => name !== primary) ?? "");
   const [states, reinit] = await Promise.all([
-    crashInEachState(cluster, standby),
+    crashInEachState(cluster, standby, "run complete"),
     pgReplica(cluster, primary, "reinit", standby.name, "--yes"),
   ]);
   assert(states.includes("re-clone"), `${states.join()}; ${reinit.err}`);
   await settle(load, "none");
 });
+
+for (const state of ["planned", "shut down", "claimed"] as const) {
+  underLoad(`a primary's host is killed twice when its restart in place is ${state}`, async (cluster, load) => {
+    await waitForQuorumSet(cluster, 1, 2);
+    const node = cluster.node((await standing(cluster)).primary);
+    const stateDir = join(node.pgdata, "pg_replica");
+    const note = () => readLifecycle(stateDir).restart;
+    // The service must not run `prepare`, which would take the restart past this state.
+    freeze(node.supervisorPid ?? assert.fail("the service has exited"));
+    const other = names(cluster).find((name) => name !== node.name) ?? "";
+    const restart = pgReplica(cluster, other, "restart", node.name, "--in-place", "--yes");
+    await waitFor("the restart to be planned", () => note() !== undefined, 60_000, 1);
+    if (state !== "planned") await waitFor("the shutdown to be recorded", () => note()?.shutdownLsn !== undefined);
+    if (state === "claimed") {
+      await cluster.run(["prepare", "-D", node.pgdata]);
+      assert(note()?.claimed && existsSync(join(stateDir, "primary-start")));
+    }
+    {
+      await using _lock = await lockLifecycle(node);
+      await crashTwice(cluster, node);
+    }
+    await restart;
+    await settle(load, "none");
+  });
+}

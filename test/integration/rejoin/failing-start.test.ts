@@ -1,14 +1,17 @@
 // A standby returns without the files that it needs to start.
 
 import assert from "node:assert/strict";
-import { rmSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { failedStarts } from "../../../src/postgres/prepare/last-start.js";
+import { voteOnlyFile } from "../../../src/postgres/prepare/state.js";
 import { own } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
+import { prepareAfterFailedStart } from "../../support/failed-start.js";
+import { configureAll } from "../../support/settings.js";
 
 const { scenario } = useCluster({});
 
@@ -34,3 +37,17 @@ scenario(
     }
   },
 );
+
+scenario("a failed start is tried again within the lease if the other nodes are down", async (cluster) => {
+  // This lease outlasts the test.
+  const leaseMs = 600_000;
+  const node = cluster.node("b");
+  await configureAll(cluster, { "pg_replica.failover_timeout_ms": String(leaseMs) });
+  await waitFor("the longer lease", async () => (await node.view()).leaseMs === leaseMs);
+  const saved = join(node.pgdata, "pg_replica", voteOnlyFile);
+  await waitFor("the setting to be saved", () => readFileSync(saved, "utf8").includes(String(leaseMs)));
+  await Promise.all(cluster.nodes.map((each) => each.killHost()));
+  const { code, err } = await prepareAfterFailedStart(cluster, node);
+  assert.match(err, /votes until the start is done/);
+  assert.equal(code, 0, err);
+});
