@@ -41,8 +41,8 @@ export function modelEnvironment(cluster: Cluster, process: AgentProcess, agent:
     clock: process.clock,
     containment: modelContainment(process, agent),
     random: () => machine.random.uniform(),
-    // The ID of a new member was reserved for this incarnation.
-    randomUuid: () => process.host.incarnation,
+    // The ID of a new member was reserved for this incarnation. Later values must differ, also on a rolled-back disk.
+    randomUuid: () => (process.host.meta === null ? process.host.incarnation : `drawn at ${cluster.world.nowMs}`),
     host: {
       candidateAccess: () => cluster.faults.candidateAccess(process),
       provisioner: () => (cluster.knobs.rotates ? modelProvisioner(cluster) : null),
