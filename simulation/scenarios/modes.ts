@@ -10,7 +10,7 @@ const oldDefault = { synchronous: "async", isModeSet: undefined } as const;
 const neverChosen: Scenario = {
   name: "mode-never-chosen",
   text: "A cluster that never chose a mode enters quorum mode when no running server has the old default, and alerts until then.",
-  knobs,
+  knobs: { ...knobs, oldAgents: [1, 2, 3] },
   async run(script) {
     for (const host of script.hosts) Object.assign(host.config, oldDefault);
     const [primary, standby, last] = await script.trio();
@@ -42,12 +42,13 @@ const chosen: Scenario = {
 
 const modeOfNewCluster: Scenario = {
   name: "mode-of-new-cluster",
-  text: "A new cluster has quorum mode before a node can have cloned its primary.",
+  text: "A new cluster has quorum mode from its first entry.",
   nodes: 1,
   knobs: { quorum: true },
   async run(script) {
-    await script.until("the first primary", () => script.state.phase.kind === "steady");
-    await script.until("quorum mode", () => script.state.durability.mode === "quorum", 100);
+    await script.until("the first entry", () => script.state.clusterId !== "");
+    script.expect(script.state.durability.mode === "quorum", "quorum mode");
+    await script.acknowledged();
   },
 };
 

@@ -1,7 +1,6 @@
 /** The components of a running node, and how they are connected. */
 
 import type { AgentConfig } from "../control/config/agent-config.js";
-import { notUnderstood } from "../control/consensus/protocol.js";
 import { bracketed } from "../control/diagnosis/view.js";
 import { lacksRetained } from "../control/failover/full-volume.js";
 import { leaseTimings, maxRoundTripMs } from "../control/failover/lease.js";
@@ -584,7 +583,6 @@ export class Components {
     this.peers.connect([]);
     this.lease.stateChanged();
     if (this.state().clusterId === "" && !modeOf(this.config()).votesOnly) this.members.keepRecord();
-    if (this.#agent.hasServer) this.members.keepFirstMode();
     this.features.stateChanged();
     this.connectionHold.stateChanged();
     this.slots.maintainIfPromoted();
@@ -661,7 +659,7 @@ export class Components {
       tickIntervalMs: tickIntervalMs(timings),
       compactEvery: this.#env.store.compactEvery,
       send: (message) => this.transport.sendRaft(message),
-      refusalOf: (command) => notUnderstood(this.state(), command) ?? this.features.refusalOf(command),
+      refusalOf: (command) => this.features.refusalOf(command),
       onTick: (withinMs) => this.jobs.tick(withinMs),
       onApplied: () => this.jobs.applied(),
       onReadState: (readState) => {

@@ -139,8 +139,8 @@ export class RunningFeatures implements DrainParticipants {
   }
 
   /**
-   * Keeps an entry out of the log if the leader cannot apply it, because a member before 0.9.0 would stop at it. The leader
-   * also cannot judge a claim of a join token while it may have missed the token's revocation.
+   * Keeps an entry out of the log if the leader cannot apply it, because that would suspend the feature on every node. The
+   * leader also cannot judge a claim of a join token while it may have missed the token's revocation.
    */
   refusalOf(command: Command): Refusal | null {
     const state = this.#member.state();

@@ -133,16 +133,13 @@ function makeProof(secret: Uint8Array | null, role: ProofOf, transcript: Transcr
   ]);
 }
 
-const firstEncryptingProtocol = 6;
-
-/** The proofs cover the announced versions, so nobody in between can prevent the encryption. A stream encrypts its own records. */
+/** Returns the cipher of a connection that has only the secret to protect it. A stream encrypts its own records. */
 function frameCipher(
   secret: Uint8Array | null,
   role: "dialer" | "acceptor",
   transcript: Transcript,
 ): FrameCipher | null {
-  const isSupported = transcript.protocols.every(([newest]) => newest >= firstEncryptingProtocol);
-  if (secret === null || !isSupported || transcript.stream !== undefined) return null;
+  if (secret === null || transcript.stream !== undefined) return null;
   return new FrameCipher(makeProof(secret, "session", transcript), role);
 }
 
@@ -188,7 +185,7 @@ function readPreamble(
 const announcementOf = ({ oldest, newest }: ProtocolRange): AnnouncedVersions => [newest, oldest];
 
 /** What to do about a peer that is too old for this release. */
-export const upgradeAdvice = "upgrade every node to 0.9.0 first, or stop all nodes and upgrade them together";
+const upgradeAdvice = "upgrade every node to 0.10.0 first, or stop all nodes and upgrade them together";
 
 /** Explains why two ranges are incompatible and which node to upgrade. Returns null if they overlap. */
 export function protocolMismatch(own: ProtocolRange, peer: ProtocolRange): string | null {

@@ -10,7 +10,6 @@ import { type Admission, ConnectionLimiter } from "./connection-limiter.js";
 import type { PeerCredentials } from "./credentials.js";
 import { serveEnrollment } from "./enrollment.js";
 import { Entrance } from "./entrance.js";
-import { upgradeAdvice } from "./handshake.js";
 import { IncomingLink } from "./incoming.js";
 import { closeAll, listen } from "./listener.js";
 import { suggest } from "./lookup.js";
@@ -44,16 +43,11 @@ class TcpTransport implements Transport {
   readonly #present = new Set<NodeId>();
   readonly #reported = new WeakSet<IncomingLink>();
   readonly #spoken = new Map<NodeId, number>();
-  /** Why each of these members is refused, although it speaks the protocol. No message passes in either direction. */
-  readonly #tooOld = new Map<NodeId, string>();
-  readonly #linkOptions: TransportOptions;
   #stopBeat: (() => void) | null = null;
   #stopped = false;
 
   constructor(options: TransportOptions, tuning: Tuning) {
     this.#options = options;
-    const onRaft = (message: Message) => this.#tooOld.has(message.from) || options.events.onRaft(message);
-    this.#linkOptions = { ...options, events: { ...options.events, onRaft, onApp: this.#onApp } };
     this.#tuning = tuning;
     this.#credentials = options.credentials();
     this.#problems = new Problems((text) => {
@@ -157,22 +151,7 @@ class TcpTransport implements Transport {
     for (const [id, address] of wanted) if (!this.#outgoing.has(id)) this.#connect(id, address);
   }
 
-  /** Some releases before 0.9.0 also speak protocol 5, and only their gossip tells them apart. */
-  readonly #onApp = (id: NodeId, message: AppMessage): void => {
-    if (message.kind === "gossip") {
-      const { name, agentVersion } = message.gossip;
-      if (!/^0\.[0-8]\./.test(agentVersion)) this.#tooOld.delete(id);
-      else if (!this.#tooOld.has(id)) {
-        const why = `runs pg_replica ${agentVersion}, which is too old for this node: ${upgradeAdvice}`;
-        this.#tooOld.set(id, why);
-        this.#problems.report(`member ${id}`, `node "${name}" (member ${id}) ${why}`);
-      }
-    }
-    if (!this.#tooOld.has(id)) this.#options.events.onApp(id, message);
-  };
-
   sendRaft(message: Message): void {
-    if (this.#tooOld.has(message.to)) return;
     const link = this.#outgoing.get(message.to);
     if (link?.established === true) link.sendRaft(message);
     // Fall back to the peer's own connection. A removed node is not dialed but must learn of its removal (R38),
@@ -181,7 +160,6 @@ class TcpTransport implements Transport {
   }
 
   sendApp(to: NodeId, message: AppMessage): void {
-    if (this.#tooOld.has(to)) return;
     const link = this.#outgoing.get(to);
     if (link?.established === true) link.sendApp(message);
     else this.#returnLink(to)?.sendApp(message);
@@ -193,13 +171,12 @@ class TcpTransport implements Transport {
   }
 
   connected(): readonly NodeId[] {
-    const isConnected = (id: NodeId, link: OutgoingLink) =>
-      !this.#tooOld.has(id) && (link.established || this.#returnLink(id) !== undefined);
+    const isConnected = (id: NodeId, link: OutgoingLink) => link.established || this.#returnLink(id) !== undefined;
     return [...this.#outgoing].flatMap(([id, link]) => (isConnected(id, link) ? [id] : [])).sort((a, b) => a - b);
   }
 
   failure(id: NodeId): string | null {
-    return this.#tooOld.has(id) ? `it ${this.#tooOld.get(id)}` : (this.#outgoing.get(id)?.failure ?? null);
+    return this.#outgoing.get(id)?.failure ?? null;
   }
 
   credentialsDiffer(id: NodeId): boolean {
@@ -226,7 +203,7 @@ class TcpTransport implements Transport {
   }
 
   #connect(id: NodeId, address: string): void {
-    const link = new OutgoingLink(id, address, this.#linkOptions, this.#tuning, this.#problems, {
+    const link = new OutgoingLink(id, address, this.#options, this.#tuning, this.#problems, {
       onUp: (version) => {
         this.#present.add(id);
         this.#spoken.set(id, version);
@@ -236,7 +213,7 @@ class TcpTransport implements Transport {
       onApp: (message) => {
         if (message.kind === "dialStream") return void this.streams.dial(id, "sender");
         // Newer gossip may have overtaken it on the peer's own link.
-        if (message.kind !== "gossip" || !this.#incoming.get(id)?.isHeard) this.#onApp(id, message);
+        if (message.kind !== "gossip" || !this.#incoming.get(id)?.isHeard) this.#options.events.onApp(id, message);
       },
     });
     this.#outgoing.set(id, link);
@@ -248,7 +225,7 @@ class TcpTransport implements Transport {
       socket.destroy();
       return;
     }
-    const link = new IncomingLink(socket, admission, this.#linkOptions, this.#tuning, this.#problems, {
+    const link = new IncomingLink(socket, admission, this.#options, this.#tuning, this.#problems, {
       takeTurn: turns.of("peer input", socket.remoteAddress),
       placeOf: (id) => this.#incoming.get(id)?.remote ?? null,
       onMember: (member, peer, version) => this.#onMember(member, peer, version),

@@ -1,6 +1,5 @@
 /** The safety invariants of the failover protocol. It also passes events on to the checks of single features. */
 
-import { protocolOf } from "../../../src/control/consensus/protocol.js";
 import { hasSet } from "../../../src/control/durability/rules.js";
 import { longestLeaseMs } from "../../../src/control/failover/lease.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
@@ -311,9 +310,7 @@ export class Checker implements ClusterObserver {
     } else if (was.inForce !== null && is.inForce === null) {
       if (command.type === "promote") this.#cluster.marks.acceptedLoss++;
       else this.#cluster.marks.promiseEnded++;
-      // A cluster that still has members of 0.9.0 cannot record the acceptance.
-      if (command.type === "promote" && protocolOf(before) >= 6)
-        this.#subscriptions.waived(this.promises.commits.newestOwed);
+      if (command.type === "promote") this.#subscriptions.waived(this.promises.commits.newestOwed);
       this.promises.guaranteeEnded(command, state);
     }
     this.#subscriptions.committed(command, before, state);

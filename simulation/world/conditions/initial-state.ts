@@ -28,13 +28,16 @@ export function initialState(voters: number, leaseMs: number, knobs: ClusterKnob
   const apply = (command: CommandBody) => {
     state = applyCommand(state, { ...command, atMs: 0, by: "" }, { term: 1, index: 1 }).state;
   };
+  const isOld = knobs.oldAgents.length > 0;
   apply({
     type: "bootstrap",
     clusterId: "c",
     ...system,
     leaseMs,
     member: newMember(1, "data"),
-    ...(knobs.oldAgents.length === 0 && { protocol: protocols.newest }),
+    ...(isOld
+      ? { protocol: protocols.oldest }
+      : { protocol: protocols.newest, mode: knobs.quorum ? "quorum" : "async" }),
   });
   for (let id = 2; id <= voters; id++) {
     apply({ type: "addMember", ...system, member: newMember(id, id > voters - knobs.witnesses ? "witness" : "data") });
@@ -46,7 +49,7 @@ export function initialState(voters: number, leaseMs: number, knobs: ClusterKnob
   if (knobs.swaps?.startsAsStandby) {
     state = asStandbyCluster(state, { term: 1, index: 1 }, { dsn: remoteDsn, slot: "standby", restoreCommand: null });
   }
-  if (knobs.quorum) apply({ type: "durabilityMode", mode: "quorum" });
+  if (isOld && knobs.quorum) apply({ type: "durabilityMode", mode: "quorum" });
   return knobs.wasForced ? { ...state, superseded: ["old"] } : state;
 }
 

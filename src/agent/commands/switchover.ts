@@ -1,6 +1,5 @@
 /** Starts a switchover with its drain options, cancels it, and waits for its outcome. */
 import * as v from "valibot";
-import { protocolOf } from "../../control/consensus/protocol.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import { canceledByOperator } from "../../control/state/history-texts.js";
 import type { StepId } from "../../control/state/operations/record.js";
@@ -67,8 +66,8 @@ async function cancel(context: CommandContext, step: StepId | undefined): Promis
     const hint = "To delete a scheduled switchover, use pg_replica flush.";
     throw new CommandError("no-switchover", "no switchover is in progress", hint);
   }
-  const fact = protocolOf(context.state()) >= 6 && ({ fact: { kind: "canceledByOperator" } } as const);
-  const entry = { type: "cancelHandover", from: handover.from, text: canceledByOperator, ...fact } as const;
+  const fact = { kind: "canceledByOperator" } as const;
+  const entry = { type: "cancelHandover", from: handover.from, text: canceledByOperator, fact } as const;
   accepted(context, await context.submit(entry));
   return "switchover canceled";
 }

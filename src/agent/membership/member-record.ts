@@ -67,6 +67,7 @@ export class MemberKeeper {
         leaseMs: config.failoverTimeoutMs,
         member: wanted,
         protocol: protocols.newest,
+        mode: config.synchronous,
         ...(identity.upstream && { upstream: identity.upstream }),
       });
       return;
@@ -124,22 +125,14 @@ export class MemberKeeper {
   }
 
   /**
-   * Proposes the mode as soon as a new cluster has its primary. If that waited for the periodic round, a node could join while the
-   * cluster is asynchronous without anyone's choice.
-   */
-  keepFirstMode(): void {
-    const { version, isChosen } = this.#options.driver.state.durability;
-    if (version === 0 && !isChosen) this.keepSettings();
-  }
-
-  /**
    * Gives an adopted cluster the quorum rules that its list of synchronous standbys implied. PostgreSQL never lets such a primary
    * commit alone. Another change of the configuration can come first, but rules that an operator has removed must not return.
    */
   #keepInheritedRules(): void {
     const { driver, selfId, serverStatus } = this.#options;
     const { clusterId, config } = driver.state;
-    if (selfId !== founderId || clusterId === "" || mayEverHaveHad(config, ({ quorum }) => quorum)) return;
+    const isProposer = selfId === founderId || selfId === currentHolder(driver.state);
+    if (!isProposer || clusterId === "" || mayEverHaveHad(config, ({ quorum }) => quorum)) return;
     const acks = parseInheritedList(serverStatus?.observation?.synchronousStandbyNames ?? "")?.acks;
     if (acks === undefined) return;
     const document = { ...config?.document, quorum: { ...(acks > 1 && { acks }), strict: true } };

@@ -6,40 +6,20 @@
 import type { Configuration, NodeId } from "../../raft/types.js";
 import type { ControlState } from "../state/control-state.js";
 import type { CommandBody } from "../state/entries.js";
-import {
-  type Applied,
-  accept,
-  type CommandOf,
-  note,
-  type Place,
-  type Refusal,
-  refusal,
-  refuse,
-} from "../state/outcome.js";
+import { type Applied, accept, type CommandOf, note, type Place, refuse } from "../state/outcome.js";
 
-/** The versions that this release speaks. Release 0.9.0 speaks 5. */
-export const protocols = { oldest: 5, newest: 6 } as const;
+/** The versions that this release speaks. Release 0.10.0 speaks 5 and 6. */
+export const protocols = { oldest: 6, newest: 7 } as const;
 
 /** The version that every member speaks. */
 export function protocolOf({ protocol = 0 }: Pick<ControlState, "protocol">): number {
   return Math.max(protocol, protocols.oldest);
 }
 
-/** The version that every member must speak before this command is proposed. Automatic failover needs only the oldest. */
-function protocolNeeded(command: CommandBody): number {
-  if (command.type === "startOperation" && "keepsUnloggedRows" in command.plan) return 6;
-  return command.type === "cancelHandover" && command.fact?.kind === "canceledByOperator" ? 6 : protocols.oldest;
-}
-
-/** Returns why `command` cannot be proposed yet, or null. Enforces invariant entries-are-understood. */
-export function notUnderstood(state: ControlState, command: CommandBody): Refusal | null {
-  const needed = protocolNeeded(command);
-  if (needed <= protocolOf(state)) return null;
-  const what = `${command.type} needs version ${needed} of the peer protocol`;
-  return refusal("old-member", `${what}: upgrade pg_replica on every member, and start those that are down`);
-}
-
-/** Completes a sentence that begins with a node, or returns null if a node that speaks `spoken` may be a member. */
+/**
+ * Completes a sentence that begins with a node, or returns null if a node that speaks `spoken` may be a member.
+ * Enforces invariant entries-are-understood.
+ */
 export function whyTooOld(state: ControlState, spoken: number): string | null {
   if (spoken >= protocolOf(state)) return null;
   const versions = `speaks version ${spoken} of the peer protocol, but the cluster has moved to version ${protocolOf(state)}`;
@@ -66,7 +46,8 @@ export function protocolChange(
 
 export function raiseProtocol(state: ControlState, command: CommandOf<"raiseProtocol">, place: Place): Applied {
   const { protocol, members } = command;
-  if (protocol <= protocolOf(state)) return accept(state);
+  // Not `protocolOf`, whose result depends on the release.
+  if (protocol <= (state.protocol ?? 0)) return accept(state);
   const joined = state.members.find(({ id }) => !members.includes(id));
   if (joined !== undefined) return refuse(state, "old-member", `node ${joined.name} has not announced its version yet`);
   const text = `Every member speaks version ${protocol} of the peer protocol. Nodes of an earlier release are refused from now on.`;

@@ -8,6 +8,7 @@ import {
   beginSetChange,
   changingTo,
   durabilityMode,
+  firstDurability,
   hasSet,
   isNeeded,
   isReplaced,
@@ -61,7 +62,7 @@ import { tagsSchema } from "../state/tags.js";
 import { parse } from "../values/schema.js";
 import { formatToken, tokensEqual } from "../values/token.js";
 import { applyFeatureEntry, withFeatureEffects } from "./feature-entries.js";
-import { protocolOf, raiseProtocol } from "./protocol.js";
+import { raiseProtocol } from "./protocol.js";
 
 /** Shortest lease that may be committed (docs/internals/decisions.md D6). */
 const minimumLeaseMs = 500;
@@ -210,6 +211,7 @@ function bootstrap(state: ControlState, command: CommandOf<"bootstrap">, place: 
     leaseCeilingMs: command.leaseMs,
     nextNodeId: id + 1,
     members: [{ id, ...command.member }],
+    ...(command.mode && { durability: firstDurability(command.mode) }),
     ...(command.protocol && { protocol: command.protocol }),
     ...(command.limitsLagByTime && { limitsLagByTime: true }),
   };
@@ -472,7 +474,7 @@ function startSwitchover(state: ControlState, command: CommandOf<"handover">, pl
   if (!state.members.some((member) => member.id !== holder && isElectable(member))) {
     return refuse(state, "no-candidate", "there is no other data node that may be promoted");
   }
-  const automatic = command.why !== undefined && protocolOf(state) >= 6 && { isAutomatic: true };
+  const automatic = command.why !== undefined && (state.protocol ?? 0) >= 6 && { isAutomatic: true };
   const next: ControlState = {
     ...state,
     handover: { from, target, atIndex: place.index, ...(drain && { drain }), ...(step && { step }), ...automatic },

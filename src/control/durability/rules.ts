@@ -103,6 +103,11 @@ export function canRecordChoice({ durability, protocol = 0 }: ControlState): boo
   return protocol >= 6 && !durability.isChosen;
 }
 
+/** The record of a new cluster. Asynchronous mode is never the default, so its founder has chosen it. */
+export function firstDurability(mode: Durability["mode"]): Durability {
+  return { ...noDurability, mode, ...(mode === "async" && { isChosen: true }) };
+}
+
 /** Forgets the set, and keeps the mode. */
 export function withoutSet({ mode, isChosen, version }: Durability): Durability {
   return { ...noDurability, mode, ...(isChosen && { isChosen }), version: version + 1 };

@@ -14,6 +14,7 @@
  */
 
 import type { NodeId } from "../../raft/types.js";
+import { mayEverHaveHad } from "../config/revisions.js";
 import { hasSet, sameSet, wantedList } from "../durability/rules.js";
 import { isOutdated } from "../generation/rules.js";
 import { confirmsCommits } from "../membership/delay.js";
@@ -268,7 +269,9 @@ function asPrimary({ state, server, lease, sync }: NodeInput, token: Token, list
   if (sync.inheritedAcks !== undefined && list.acks > 0) {
     // The members have caught up. Replace the list if they make as many copies, or as many as the operator now asks for.
     const needed = Math.min(sync.inheritedAcks, quorumPolicy(state)?.acks ?? sync.inheritedAcks);
-    return list.acks >= needed ? endingInherited(token, list) : none("");
+    // The list is also the only record that commits may never have a single copy, until the quorum rules say so.
+    const hasRules = mayEverHaveHad(state.config, ({ quorum }) => quorum);
+    return hasRules && list.acks >= needed ? endingInherited(token, list) : none("");
   }
   return {
     type: "settle",
@@ -299,7 +302,7 @@ function listOf({ state, selfId }: NodeInput): SyncList | null {
 
 /**
  * Removes the synchronous list, but only after quorum mode has ended in the log.
- * @param endsInherited false to keep an inherited list, as a new cluster's primary must until quorum mode begins
+ * @param endsInherited false to keep an inherited list, as a new cluster's primary must until it has a set
  */
 function leftoverList(sync: NodeInput["sync"], token: Token, endsInherited: boolean): NodeAction | null {
   if (endsInherited && sync.inheritedAcks !== undefined) return endingInherited(token, { members: [], acks: 0 });

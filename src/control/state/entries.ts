@@ -48,6 +48,8 @@ export const coreEntries = {
     upstream: s.optional(upstreamSchema),
     /** See `ControlState.protocol`. */
     protocol: s.optional(s.integer(6)),
+    /** The founder's durability mode. Before protocol 7, a cluster began in asynchronous mode without having chosen it. */
+    mode: s.optional(modeSchema),
   },
   /** Each of `members` has announced this version of the peer protocol. Refused if another node has joined since. */
   raiseProtocol: { protocol: s.integer(6), members: s.list(s.nodeId) },
@@ -86,7 +88,7 @@ export const coreEntries = {
     set: s.optional(syncSetSchema),
     /** See `Promotion.interim`. */
     interim: s.optional(v.boolean()),
-    /** An operator has accepted a loss, and nothing proves that the node has every commit. Sent from protocol 6 on. */
+    /** An operator has accepted a loss, and nothing proves that the node has every commit. */
     mayLoseCommits: s.optional(v.boolean()),
     text: s.text,
   },

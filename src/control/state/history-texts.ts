@@ -7,7 +7,7 @@ export function describeDrainTimeout(timeoutMs: number, blockers: string): strin
   return `the drain timed out after ${timeoutMs / 1000} s waiting for ${blockers}`;
 }
 
-/** Until the cluster speaks protocol 6, the members find the fact in these words. */
+/** A snapshot of a cluster that has not moved to protocol 6 keeps the fact only in these words. */
 export const canceledByOperator = "The switchover was canceled by an operator.";
 
 /** The notice of a restart whose drain failed. */

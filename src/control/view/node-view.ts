@@ -25,7 +25,7 @@ export interface NodeView {
   /** From the cluster configuration. */
   readonly clusterName?: string;
   readonly configVersion?: number;
-  /** The version of the peer protocol, once the cluster has moved on from that of 0.9.0. */
+  /** `ControlState.protocol`. The command of 0.10.0 plans a rolling restart by it. */
   readonly protocol?: number;
   readonly systemIdentifier: string | null;
   /** Present after a restore or an upgrade. */

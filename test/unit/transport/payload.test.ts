@@ -58,11 +58,8 @@ async function startRelay(t: TestContext, target: number): Promise<{ port: numbe
   return { port: (server.address() as AddressInfo).port, seen: () => seen };
 }
 
-for (const [newest, isEncrypted] of [
-  [6, true],
-  [5, false],
-] as const) {
-  test(`with only a secret, traffic with a peer of protocol ${newest} ${isEncrypted ? "is" : "is not"} encrypted`, async (t) => {
+for (const newest of [6, 7]) {
+  test(`with only a secret, traffic with a peer of protocol ${newest} is encrypted`, async (t) => {
     const answer = async () => ({ ok: true, result: "an answer" }) as const;
     const a = await startNode(t, 1, { secret: clusterSecret });
     const b = await startNode(t, 2, { secret: clusterSecret, answer, protocol: { oldest: 5, newest } });
@@ -73,8 +70,7 @@ for (const [newest, isEncrypted] of [
     await waitForTransport("the messages", () => b.raft.length === 2);
     const place = { host: "127.0.0.1", port, secret: clusterSecret, tls: null, timeoutMs: 20_000 };
     assert.deepEqual(await rpcRequest(place, { kind: "clusterInfo" }), await answer());
-    for (const text of ["Heartbeat", "clusterInfo", "an answer"])
-      assert.equal(seen().includes(text), !isEncrypted, text);
+    for (const text of ["Heartbeat", "clusterInfo", "an answer"]) assert.equal(seen().includes(text), false, text);
   });
 }
 

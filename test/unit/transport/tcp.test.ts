@@ -145,7 +145,7 @@ it("HTTP, PostgreSQL and TLS clients and oversize frames are identified and disc
     [Buffer.from([0x16, 0x03, 0x01, 0x02, 0x00, 0x01]), /looks like TLS/],
     [oversize, /another protocol/],
     [encodeFrame({ t: "hello", magic: "other" }), /does not speak the pg_replica protocol/],
-    [encodeFrame({ t: "hello", magic: "pg_replica", protocol: 99 }), /version 99 .* this node speaks versions 5/],
+    [encodeFrame({ t: "hello", magic: "pg_replica", protocol: 99 }), /version 99 .* this node speaks versions 6/],
   ];
   for (const [bytes, pattern] of cases) {
     const { socket, closed } = await stranger(t, a.port);

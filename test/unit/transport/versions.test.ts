@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { it, test } from "node:test";
 import { Acceptor, Dialer, HandshakeError, PeerRefusal, protocolMismatch } from "../../../src/transport/handshake.js";
 import { createTransport, rpcRequest } from "../../../src/transport/index.js";
-import { gossip } from "../control/fixtures.js";
 import { connectPair, freePort, identity, startNode, waitForTransport } from "./helpers.js";
 
 test("overlapping ranges are compatible, and a mismatch names the node to upgrade", () => {
@@ -17,7 +16,7 @@ test("overlapping ranges are compatible, and a mismatch names the node to upgrad
   );
   assert.match(
     protocolMismatch(own, { oldest: 1, newest: 1 }) ?? "",
-    /speaks version 1 .* to 0\.9\.0 first, or stop all nodes/,
+    /speaks version 1 .* to 0\.10\.0 first, or stop all nodes/,
   );
 });
 
@@ -31,7 +30,7 @@ it("adjacent releases connect; more distant ones exchange nothing and both name 
   const reported = (node: typeof a, pattern: RegExp) => node.problems.some((text) => pattern.test(text));
   await waitForTransport("both to say it", () => {
     const onC =
-      /speaks version 1 of the peer protocol, but this node speaks versions 2 to 3: upgrade every node to 0\.9\.0 first/;
+      /speaks version 1 of the peer protocol, but this node speaks versions 2 to 3: upgrade every node to 0\.10\.0 first/;
     const onA =
       /speaks versions 2 to 3 of the peer protocol, but this node speaks version 1: upgrade pg_replica on this node/;
     return reported(c, onC) && reported(a, onA);
@@ -41,7 +40,7 @@ it("adjacent releases connect; more distant ones exchange nothing and both name 
   const place = { host: "127.0.0.1", port: future.port, secret: null, tls: null, timeoutMs: 5000 };
   await assert.rejects(
     rpcRequest(place, { kind: "clusterInfo" }),
-    /speaks versions 98 to 99 of the peer protocol, but this node speaks versions 5 to/,
+    /speaks versions 98 to 99 of the peer protocol, but this node speaks versions 6 to/,
   );
   assert.deepEqual(future.rpcRequests, []);
 });
@@ -66,35 +65,12 @@ it("each node learns a member's newest version in either direction and keeps it 
   await waitForTransport("a to hear it", () => a.transport.spoken().get(2) === 2);
 });
 
-it("a member of 0.8.0 speaks protocol 5, but is refused once its gossip names it, until it is upgraded", async (t) => {
-  const [a, b] = [await startNode(t, 1), await startNode(t, 2, { protocol: { oldest: 1, newest: 5 } })];
-  await connectPair(a, b);
-  const sendAs = (agentVersion: string, round: number) => {
-    b.transport.sendApp(1, { kind: "gossip", gossip: gossip(2, { name: "b", agentVersion }) });
-    b.transport.sendRaft({ type: "HeartbeatResponse", from: 2, to: 1, term: 1, round });
-  };
-  for (const round of [1, 2]) sendAs("0.8.0", round);
-  await waitForTransport("the refusal", () => a.problems.length > 0);
-  assert.deepEqual(a.transport.connected(), []);
-  assert.match(a.transport.failure(2) ?? "", /^it runs pg_replica 0\.8\.0/);
-  a.transport.sendRaft({ type: "HeartbeatResponse", from: 1, to: 2, term: 1, round: 3 });
-  sendAs("0.9.0", 4);
-  await waitForTransport("the upgraded member's message", () => a.raft.length > 0);
-  a.transport.sendRaft({ type: "HeartbeatResponse", from: 1, to: 2, term: 1, round: 5 });
-  await waitForTransport("the answer", () => b.raft.length > 0);
-  const rounds = [...a.raft, ...b.raft].map((message) => "round" in message && message.round);
-  assert.deepEqual([rounds, a.app.length, a.transport.connected()], [[4, 5], 1, [2]]);
-  assert.deepEqual(a.problems, [
-    'node "b" (member 2) runs pg_replica 0.8.0, which is too old for this node: upgrade every node to 0.9.0 first, or stop all nodes and upgrade them together',
-  ]);
-});
-
 it("a member is accepted or refused by its version, whichever side dials", async (t) => {
   const a = await startNode(t, 1, { accepts: (_, protocol) => ({ ok: false, why: `it speaks ${protocol}` }) });
-  const b = await startNode(t, 2, { protocol: { oldest: 1, newest: 5 } });
+  const b = await startNode(t, 2, { protocol: { oldest: 5, newest: 6 } });
   a.transport.setPeers([{ id: 2, address: `127.0.0.1:${b.port}` }]);
   b.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
-  const knowsWhy = (failure: string | null) => failure?.endsWith("not accepted: it speaks 5") === true;
+  const knowsWhy = (failure: string | null) => failure?.endsWith("not accepted: it speaks 6") === true;
   await waitForTransport(
     "both to know why",
     () => knowsWhy(a.transport.failure(2)) && knowsWhy(b.transport.failure(1)),

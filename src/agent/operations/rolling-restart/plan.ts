@@ -1,6 +1,5 @@
 /** Chooses the nodes of a rolling restart, their order and the steps. */
 
-import { protocolOf } from "../../../control/consensus/protocol.js";
 import type { RestartPlan, RestartStep } from "../../../control/state/operations/rolling-restart.js";
 import { factsOf } from "../../../control/values/findings.js";
 import type { MemberView, NodeView } from "../../../control/view/node-view.js";
@@ -80,7 +79,7 @@ export function planFor(
     if (steps.length > 0 && loweredLimits(pending.get(node)).length > 0)
       steps.push({ action: "checkLimits", node, text: `check the limits of ${node}` });
   }
-  const checksAgain = keepsUnloggedRows === true && switchover !== null && protocolOf(view) >= 6;
+  const checksAgain = keepsUnloggedRows === true && switchover !== null;
   return { kind: "rollingRestart", steps, primary, ...limits, ...(checksAgain && { keepsUnloggedRows }) };
 }
 

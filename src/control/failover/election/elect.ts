@@ -53,8 +53,7 @@ export function elect(input: LeaderInput, recruit: Recruit): Election {
   if (lag.tooFar && !recruit.allowDataLoss)
     return { ready: false, why: `the best node, ${chosen.member.name}, ${lag.text}`, isOverLagLimit: true };
 
-  // A member of 0.9.0 could not decode the flag.
-  const mayLoseCommits = (input.state.protocol ?? 0) >= 6 && risksCommits(input, recruit, ballot, chosen);
+  const mayLoseCommits = risksCommits(input, recruit, ballot, chosen);
   const text = describeChoice(input, recruit, ballot, chosen, [
     lag.text && `It ${lag.text}.`,
     choice.remark,

@@ -15,7 +15,7 @@ const planSchema = s.object({
   /** The primary that the steps were chosen for; null in a standby cluster. */
   primary: v.nullable(phrase),
   drain: s.optional(plannedDrainSchema),
-  /** The switchover is refused if unlogged tables have rows by then. Needs protocol 6. */
+  /** The switchover is refused if unlogged tables have rows by then. */
   keepsUnloggedRows: s.optional(v.boolean()),
 });
 export type RestartPlan = s.Infer<typeof planSchema>;

@@ -41,18 +41,14 @@ test("a switchover can be canceled until the primary has stopped", async () => {
   await assert.rejects(cancel(released(switchingOver())), { code: "wrong-phase" });
 });
 
-test("a cancellation carries its fact only once every member can decode that", async () => {
-  for (const protocol of [5, 6]) {
-    const cluster = switchingOver();
-    cluster.state = { ...cluster.state, protocol };
-    const { context, submitted } = fakeContext(cluster);
-    await runCommand(context, "cancelSwitchover");
-    assert.deepEqual(
-      submitted.map((entry) => "fact" in entry),
-      [protocol === 6],
-    );
-    assert.deepEqual(cluster.state.history.at(-1)?.fact, { kind: "canceledByOperator" });
-  }
+test("a cancellation carries its fact", async () => {
+  const cluster = switchingOver();
+  const { context, submitted } = fakeContext(cluster);
+  await runCommand(context, "cancelSwitchover");
+  assert.deepEqual(
+    submitted.map((entry) => "fact" in entry && entry.fact),
+    [{ kind: "canceledByOperator" }],
+  );
 });
 
 describe("waiting for a switchover", () => {

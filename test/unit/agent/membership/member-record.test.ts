@@ -183,15 +183,15 @@ test("the leader raises the protocol only while every other member is connected 
       {
         selfId: 1,
         driver: { state, status: () => ({ role, config }) },
-        transport: { connected: () => connected, spoken: () => new Map([[2, 6]]).set(3, ofThird) },
+        transport: { connected: () => connected, spoken: () => new Map([[2, 7]]).set(3, ofThird) },
       },
     );
     members.keepProtocol();
     return submitted;
   };
-  assert.deepEqual(proposed("leader", [2, 3], 6), [{ type: "raiseProtocol", protocol: 6, members: [1, 2, 3] }]);
+  assert.deepEqual(proposed("leader", [2, 3], 7), [{ type: "raiseProtocol", protocol: 7, members: [1, 2, 3] }]);
   assert.deepEqual(
-    [proposed("leader", [2], 6), proposed("leader", [2, 3], 5), proposed("follower", [2, 3], 6)],
+    [proposed("leader", [2], 7), proposed("leader", [2, 3], 6), proposed("follower", [2, 3], 7)],
     [[], [], []],
   );
 });

@@ -126,8 +126,8 @@ test("a peer must match the member's name and state directory", () => {
   assert(b !== undefined);
   const peer = { id: b.id, name: b.name, incarnation: b.incarnation, clusterId: "x" };
   assert.deepEqual(accept(members, peer), { ok: true });
-  assert.deepEqual(accept(members, peer, 5), { ok: true }, "the cluster still speaks 5");
-  assert.match(JSON.stringify(accept(members, peer, 5, 6)), /speaks version 5 .* has moved to version 6.*: upgrade/);
+  assert.deepEqual(accept(members, peer, 6), { ok: true }, "the cluster has not moved on");
+  assert.match(JSON.stringify(accept(members, peer, 6, 7)), /speaks version 6 .* has moved to version 7.*: upgrade/);
   assert.deepEqual(accept([], { ...peer, name: "z" }), { ok: true }, "nobody is known yet");
   assert.deepEqual(accept(members, { ...peer, id: 99 }), { ok: true }, "this node may be behind");
   const refusal = (changes: Partial<typeof peer>) => {

@@ -126,13 +126,15 @@ test("an inherited list is replaced once the members make as many copies, and no
   const ending = { members: [2], acks: 1, endsInherited: true };
   assert.deepEqual(is(act([], 0, 1), "setSyncList").list, { members: [2], acks: 1 });
   is(act([2], 1, 1, null), "proveSyncList");
+  is(act([2], 1, 1), "none");
+  cluster.apply({ type: "configure", base: 0, document: { quorum: { strict: true } }, summary: "" });
   assert.deepEqual(is(act([2], 1, 1), "setSyncList").list, ending);
   is(act([2], 1, 2), "none");
   const configure = (base: number, acks: number) =>
     cluster.apply({ type: "configure", base, document: { quorum: { acks } }, summary: "" });
-  configure(0, 1);
+  configure(1, 1);
   assert.deepEqual(is(act([2], 1, 2), "setSyncList").list, ending, "the operator asks for fewer copies");
-  configure(1, 2);
+  configure(2, 2);
   settleSet(cluster, "0/300");
   assert.deepEqual(is(act([2], 1, 2, null), "setSyncList").list, ending, "elections rely on the members");
 });

@@ -79,11 +79,10 @@ test("a promotion is marked as risking commits only if the operator's acceptance
   const risks = (
     cluster: ReturnType<typeof steadyCluster>,
     reporting: number[],
-    { allowDataLoss = true, protocol = 6, hasAll = false } = {},
+    { allowDataLoss = true, hasAll = false } = {},
   ) => {
     const token = cluster.begin();
     cluster.apply({ type: "amendRecruit", token, target: null, allowDataLoss, text: "" });
-    cluster.state = { ...cluster.state, protocol };
     const given = Object.fromEntries(reporting.map((id) => [id, at(cluster.first, "0/200")]));
     const gossip = heard(hasAll ? { 1: crashed(cluster.first, "0/200") } : {});
     const { mayLoseCommits = false, text } = promotion(cluster, given, { ...late, ...leaseEnded, gossip });
@@ -92,7 +91,6 @@ test("a promotion is marked as risking commits only if the operator's acceptance
   };
   assert.equal(risks(quorumCluster(), [2]), true);
   assert.equal(risks(quorumCluster(), [2, 3]), false, "every node that may have confirmed a commit has reported");
-  assert.equal(risks(quorumCluster(), [2], { protocol: 5 }), false, "a member of 0.9.0 could not decode the mark");
   assert.equal(risks(steadyCluster(), [2, 3]), true);
   assert.equal(risks(steadyCluster(), [2, 3], { hasAll: true }), false);
   assert.equal(risks(steadyCluster(), [2, 3], { allowDataLoss: false }), false);
