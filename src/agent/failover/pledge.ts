@@ -162,8 +162,7 @@ export class Pledger {
     const { token } = this.#report;
     const report = this.#upToDate(this.#report.report);
     this.#report = { token, report };
-    const why = report.kind === "position" ? this.#whyWithheld(report) : null;
-    const shown: Report = why === null ? this.#withDataCheck(report) : { kind: "unable", why };
+    const shown = (report.kind === "position" ? this.#withheld(report) : null) ?? this.#withDataCheck(report);
     if (shown.kind === "position") this.#lastPosition = { token, position: shown };
     this.#options.outbox.sendToLeader({ kind: "report", token, report: shown });
     if (this.#hasNewerMarker(report)) this.positionChanged();
@@ -231,17 +230,19 @@ export class Pledger {
   }
 
   /**
-   * Returns why this node reports no position, or null. A node that lacks a volume, delays replay or may lack the WAL
+   * Returns what this node reports instead of its position, or null. A node that lacks a volume, delays replay or may lack the WAL
    * of a planned swap must not be promoted, even while its member record still lets the leader choose it.
    */
-  #whyWithheld(position: Position): string | null {
+  #withheld(position: Position): Report | null {
     const { volumes, state, selfId, record } = this.#options;
     if (!isElectable(memberById(state(), selfId))) return null;
-    if (onlyResemblesOrigin(state(), selfId, record, position))
-      return "its WAL has not been compared with that of the cluster that handed over";
-    return this.#isDelayed() || this.#hasKeptDelay()
-      ? "it is a delayed standby"
-      : (volumes?.whyNotPromotable() ?? null);
+    if (onlyResemblesOrigin(state(), selfId, record, position)) {
+      // It has no marker, and therefore no commit of this cluster. Only the next primary can compare its WAL.
+      const why = "its WAL has not been compared with that of the cluster that handed over";
+      return { kind: "unable", why, isFinal: true };
+    }
+    const why = this.#isDelayed() || this.#hasKeptDelay() ? "it is a delayed standby" : volumes?.whyNotPromotable();
+    return why ? { kind: "unable", why } : null;
   }
 
   #isDelayed(): boolean {

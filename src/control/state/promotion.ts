@@ -107,7 +107,7 @@ export const reportSchema = s.variant("kind", [
    * stored before the first destructive step. Such a node never counts as a position.
    */
   s.openObject({ kind: v.literal("rejoining") }),
-  /** With `isFinal`, the node will have no position until it is re-cloned. */
+  /** With `isFinal`, the node has no commit to contribute, and will have no position until there is a primary. */
   s.openObject({ kind: v.literal("unable"), why: s.longText, isFinal: s.optional(v.literal(true)) }),
 ]);
 export type Report = s.Infer<typeof reportSchema>;

@@ -108,6 +108,17 @@ test("a delayed standby keeps its delay before its record shows it, and withhold
   assert.deepEqual(node.reports.at(-1), node.reportOf());
 });
 
+test("a standby whose WAL only resembles that of a planned swap keeps no election waiting", async () => {
+  const cluster = steadyCluster();
+  const origin = { token: cluster.first, from: cluster.first, timeline: 2, lsn: "0/200", planned: true };
+  cluster.state = { ...cluster.state, origin };
+  const node = new Standby(cluster, 2, { pointedAt: formatToken({ term: 0, index: 1 }) });
+  node.seen = { ...node.seen, markerToken: null };
+  await node.answer();
+  const why = "its WAL has not been compared with that of the cluster that handed over";
+  assert.deepEqual(node.reports, [[node.token, { kind: "unable", why, isFinal: true }]]);
+});
+
 test("a standby whose delay is removed during a failover pledges again before it reports a position", async () => {
   const node = new Standby();
   node.seen = { ...node.seen, replayDelayMs: 1000 };
