@@ -40,7 +40,9 @@ export class Promises {
   }
 
   #path(from: NodeId, to: NodeId): string | null {
-    const { servers, processes, world } = this.#cluster;
+    const { servers, processes, world, truth } = this.#cluster;
+    // A machine that the operator has removed is no longer a node.
+    if (!truth.members.some(({ id }) => id === from)) return null;
     const server = servers[from];
     const isRunning = (id: NodeId) =>
       Boolean(processes[id]?.agent.components) && (processes[id]?.machine.pausedUntilMs ?? 0) <= world.nowMs;
