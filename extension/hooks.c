@@ -22,6 +22,7 @@
 #include "fence/member_names.h"
 #include "fence/own_logins.h"
 #include "fence/sessions.h"
+#include "fence/stall.h"
 #include "fence/sync_wait.h"
 #include "fence/worker_wait.h"
 #include "hooks.h"
@@ -103,6 +104,7 @@ pg_replica_install_hooks(void)
 	pg_replica_install_answers();
 	pg_replica_install_arrivals();
 	pg_replica_install_own_logins();
+	pg_replica_install_stall();
 	pg_replica_install_lost_commits();
 	pg_replica_install_catalog_horizon();
 	pg_replica_install_walsenders();

@@ -128,21 +128,28 @@ refuse(FenceState state, const char *what)
 }
 
 /*
- * Holds the commit during a stall, unless it would not wait for a standby anyway. A transaction is considered only once, because
- * a foreign server may have committed its half since.
+ * Holds the transaction during a stall, unless its commit would not wait for a standby anyway. A transaction is considered only
+ * once, because it may since have done what a rollback cannot undo, such as the commit of a foreign server's half.
  */
+static void
+hold_transaction(bool has_record)
+{
+	if (transaction.has_passed_hold)
+		return;
+	transaction.has_passed_hold = true;
+	if (pg_replica_is_stalled() && !proc_exit_inprogress &&
+		(pg_replica_commit_is_covered() || (pg_replica_commit_is_relaxed() && has_record && SyncRepRequested())))
+		pg_replica_await_end_of_stall();
+}
+
 void
 pg_replica_hold_commit(XactEvent event)
 {
 	bool		has_record = event == XACT_EVENT_PRE_PREPARE ||
 		(XactLastRecEnd != InvalidXLogRecPtr && TransactionIdIsValid(GetTopTransactionIdIfAny()));
 
-	if (transaction.has_passed_hold || !(has_record || transaction.changes_rows))
-		return;
-	transaction.has_passed_hold = true;
-	if (pg_replica_is_stalled() && !proc_exit_inprogress &&
-		(pg_replica_commit_is_covered() || (pg_replica_commit_is_relaxed() && has_record && SyncRepRequested())))
-		pg_replica_await_end_of_stall();
+	if (has_record || transaction.changes_rows)
+		hold_transaction(has_record);
 }
 
 /*
@@ -371,8 +378,6 @@ executor_start(QueryDesc *query, int eflags)
 		/* Read-only mode blocks row locks, nextval() and writes inside functions. */
 		become_read_only();
 	}
-	if ((writes || statement->rowMarks != NIL) && pg_replica_is_stalled())
-		pg_replica_watch_client();
 	FAULT_POINT("statement_checked");
 	if (previous_executor_start)
 		previous_executor_start(query, eflags);
@@ -484,6 +489,29 @@ needs_lease(const Node *statement)
 	}
 }
 
+/*
+ * True for the statements that create or remove directories, or slots on a publisher, if they run outside a transaction block.
+ * A rollback at their commit would leave that work in place, so a stall holds them before they begin.
+ */
+static bool
+outlasts_rollback(const Node *statement)
+{
+	switch (nodeTag(statement))
+	{
+		case T_CreatedbStmt:
+		case T_AlterDatabaseStmt:
+		case T_DropdbStmt:
+		case T_CreateTableSpaceStmt:
+		case T_DropTableSpaceStmt:
+		case T_CreateSubscriptionStmt:
+		case T_AlterSubscriptionStmt:
+		case T_DropSubscriptionStmt:
+			return true;
+		default:
+			return false;
+	}
+}
+
 static void
 check_utility(const Node *statement)
 {
@@ -565,6 +593,11 @@ process_utility(UTILITY_PARAMETERS)
 	bool		is_repair;
 	uint64		token_version;
 
+	if (outlasts_rollback(statement->utilityStmt) && !IsInTransactionBlock(context == PROCESS_UTILITY_TOPLEVEL))
+	{
+		hold_transaction(true);
+		pg_replica_spare_statement();
+	}
 	check_utility(statement->utilityStmt);
 	/* Save these now, because VACUUM commits internally, which resets the transaction's facts. */
 	is_repair = transaction.is_repair;

@@ -4,7 +4,8 @@
  *
  * Once its record is written, a commit can only wait, even if its client has gone. An application that gives up on each request
  * and sends the next would soon use up max_connections. So when a commit has waited for STALL_MS, new commits are held before
- * their records, where they can still roll back.
+ * their records, where they can still roll back. The waiting commits also keep their locks, so many abandoned requests never get
+ * that far. Every statement that begins during a stall therefore ends when its client has gone.
  *
  * A stall is not a state that somebody must end. It is derived from the processes that are waiting at this moment, so it is
  * over as soon as they have been confirmed, released or ended. The hold permits nothing: a commit that passes it waits as usual.
@@ -12,8 +13,10 @@
 #include "postgres.h"
 
 #include <poll.h>
+#include <signal.h>
 
 #include "access/xact.h"
+#include "libpq/auth.h"
 #include "libpq/libpq-be.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -25,8 +28,7 @@
 #include "storage/proc.h"
 #include "storage/shmem.h"
 #include "tcop/tcopprot.h"
-#include "utils/guc.h"
-#include "utils/timeout.h"
+#include "utils/timestamp.h"
 
 #include "base/common.h"
 #include "base/lease.h"
@@ -41,6 +43,9 @@
  */
 #define SHORT_OUTAGE_MS 5000
 #define RECHECK_MS 50
+#define CLIENT_CHECK_MS 250
+/* Asks a backend to check its client. PostgreSQL's servers do not use this signal, and a process without a handler ignores it. */
+#define CLIENT_CHECK_SIGNAL SIGWINCH
 
 /* All times are by CLOCK_BOOTTIME. */
 typedef struct StallShared
@@ -58,6 +63,10 @@ typedef struct StallShared
 
 static StallShared *shared = NULL;
 static bool clock_is_running = false;
+static ClientAuthentication_hook_type previous_authentication = NULL;
+
+/* The start time of a statement that must finish even without its client. */
+static volatile TimestampTz spared_statement = 0;
 
 /* Returns MaxBackends, which before version 15 is not yet set when a library requests shared memory. */
 static int
@@ -208,18 +217,69 @@ pg_replica_await_end_of_stall(void)
 	SetLatch(MyLatch);
 }
 
-/*
- * The waiting commits keep their locks, so abandoned requests for the same rows never reach the hold. PostgreSQL can watch their
- * clients from version 14 on.
- */
+/* ---- abandoned statements ---- */
+
 void
-pg_replica_watch_client(void)
+pg_replica_spare_statement(void)
 {
-#if PG_VERSION_NUM >= 140000
-	if (client_connection_check_interval > 0 || IsInParallelMode())
-		return;
-	(void) set_config_option("client_connection_check_interval", "250", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true,
-							 ERROR, false);
-	enable_timeout_after(CLIENT_CONNECTION_CHECK_TIMEOUT, client_connection_check_interval);
-#endif
+	spared_statement = GetCurrentStatementStartTimestamp();
+}
+
+/*
+ * Ends the session if its client has gone, and its statement is younger than the oldest waiting commit. An older statement, such as
+ * a CREATE INDEX whose terminal was closed, runs on as it would without a stall.
+ */
+static void
+on_client_check(SIGNAL_ARGS)
+{
+	int			saved_errno = errno;
+	int64		stalled_ns = (int64) (pg_replica_boottime_ns() - pg_atomic_read_u64(&shared->clear_until_ns));
+	TimestampTz began = GetCurrentStatementStartTimestamp();
+
+	if (stalled_ns >= 0 && began != spared_statement && !proc_exit_inprogress &&
+		(GetCurrentTimestamp() - began) / 1000 <= STALL_MS + stalled_ns / NANOS_PER_MILLI && client_has_gone())
+	{
+		ClientConnectionLost = InterruptPending = true;
+		SetLatch(MyLatch);
+	}
+	errno = saved_errno;
+}
+
+/*
+ * A backend cannot start such checks by itself, because it locks a statement's tables before any hook runs.
+ * client_connection_check_interval would also apply outside a stall, and version 13 lacks it.
+ */
+long
+pg_replica_check_clients(void)
+{
+	int64		wait_ms = Max(pg_replica_oldest_wait_ms(), 0);
+
+	if (wait_ms < STALL_MS)
+		return STALL_MS - wait_ms;
+	/* The clients' backends come first. */
+	for (int i = 0; i < MaxConnections; i++)
+	{
+		volatile PGPROC *proc = &ProcGlobal->allProcs[i];
+		pid_t		pid = proc->pid;
+
+		if (pid > 0 && proc->wait_event_info != WAIT_EVENT_CLIENT_READ && proc->wait_event_info != WAIT_EVENT_SYNC_REP)
+			(void) kill(pid, CLIENT_CHECK_SIGNAL);
+	}
+	return CLIENT_CHECK_MS;
+}
+
+static void
+authenticated(Port *port, int status)
+{
+	if (previous_authentication)
+		previous_authentication(port, status);
+	if (status == STATUS_OK && !am_walsender)
+		pqsignal(CLIENT_CHECK_SIGNAL, on_client_check);
+}
+
+void
+pg_replica_install_stall(void)
+{
+	previous_authentication = ClientAuthentication_hook;
+	ClientAuthentication_hook = authenticated;
 }

@@ -9,6 +9,7 @@
 
 extern Size pg_replica_stall_size(void);
 extern void pg_replica_stall_attach(void);
+extern void pg_replica_install_stall(void);
 
 /* The clock runs while this process commits. A restart discounts a wait that was not for the standbys. */
 extern void pg_replica_start_commit_clock(void);
@@ -24,8 +25,11 @@ extern bool pg_replica_is_stalled(void);
 /* Waits until the stall has ended. Throws on a cancel, a timeout, a disconnection or a termination. */
 extern void pg_replica_await_end_of_stall(void);
 
-/* Makes the current transaction notice a disconnection while it waits for a lock. */
-extern void pg_replica_watch_client(void);
+/* For the supervisor. During a stall, has each busy backend check that its client is still there. Returns the time until the next call. */
+extern long pg_replica_check_clients(void);
+
+/* Exempts the current statement from those checks. */
+extern void pg_replica_spare_statement(void);
 
 #pragma GCC visibility pop
 

@@ -42,6 +42,7 @@
 #include "fence/arrivals.h"
 #include "fence/dependents.h"
 #include "fence/lapse.h"
+#include "fence/stall.h"
 #include "log/log_relay.h"
 #include "supervisor/agent_message.h"
 #include "supervisor/agent_process.h"
@@ -612,15 +613,16 @@ wait_ms(const Supervisor *supervisor)
 }
 
 static void
-wait_for_events(Supervisor *supervisor)
+wait_for_events(Supervisor *supervisor, long client_check_ms)
 {
 	AgentProcess *agent = &supervisor->agent;
 	int			wanted = WL_LATCH_SET | WL_POSTMASTER_DEATH | WL_TIMEOUT;
+	long		timeout_ms = Min(client_check_ms, wait_ms(supervisor));
 	int			events;
 
 	if (agent->fd >= 0)
 		wanted |= WL_SOCKET_READABLE | (agent->out.len > 0 ? WL_SOCKET_WRITEABLE : 0);
-	events = WaitLatchOrSocket(MyLatch, wanted, agent->fd >= 0 ? agent->fd : PGINVALID_SOCKET, wait_ms(supervisor),
+	events = WaitLatchOrSocket(MyLatch, wanted, agent->fd >= 0 ? agent->fd : PGINVALID_SOCKET, timeout_ms,
 							   PG_WAIT_EXTENSION);
 	if (events & WL_POSTMASTER_DEATH)
 		postmaster_died(supervisor);
@@ -675,7 +677,7 @@ pg_replica_supervisor_main(Datum arg)
 			start_agent(supervisor);
 		pg_replica_update_lapse_stats();
 		sweep_sessions(supervisor);
-		wait_for_events(supervisor);
+		wait_for_events(supervisor, pg_replica_check_clients());
 	}
 }
 

@@ -1,9 +1,9 @@
 // Once a commit has waited for a few seconds, new ones are held where they can still roll back.
 // @postgres 13 19
 import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
 import { after, afterEach, before, describe, it } from "node:test";
 import type pg from "pg";
-import { major } from "../../harness/installation.js";
 import { processIsAlive } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { ShiftedClocks } from "../../lab/clock-shim.js";
@@ -134,16 +134,69 @@ describe("commits during a stall", () => {
     await stream.failed();
   });
 
-  it("an abandoned request does not keep waiting for a row that a waiting commit has locked", async () => {
+  it("a statement that begins during a stall ends when its client leaves, and an older one runs on", async () => {
+    const running = async (sql: string, waitType: string) => {
+      const client = await server.connect();
+      const attempt = new Attempt(client.query(sql));
+      const pid = backendPid(client);
+      await server.waitForTrue(`(SELECT wait_event_type FROM pg_stat_activity WHERE pid = ${pid}) = '${waitType}'`);
+      const abandon = async () => {
+        const { stream } = client.connection;
+        stream.end(Buffer.from("X\0\0\0\x04", "latin1"), () => stream.destroy());
+        await attempt.failed();
+      };
+      return { pid, attempt, abandon };
+    };
+    await server.value("CREATE TABLE altered ()");
+    const older = await running("SELECT pg_sleep(600)", "Timeout");
+    await older.abandon();
+    clocks.move(60, "realtime");
+    await stall("UPDATE hot SET n = n + 1; ALTER TABLE altered ADD n int; SELECT pg_advisory_xact_lock(1); NOTIFY n");
+    const patient = await running("TABLE altered", "Lock");
+    const requests = [
+      ["UPDATE hot SET n = -1", "Lock"],
+      ["TABLE altered", "Lock"],
+      ["SELECT pg_advisory_lock(1)", "Lock"],
+      ["SELECT pg_notify('n', '')", "Lock"],
+      [`${insert("notifies")}; LOCK altered`, "Lock"],
+      ["DO $$ BEGIN WHILE NOT pg_try_advisory_lock(1) LOOP PERFORM pg_sleep(1); END LOOP; END $$", "Timeout"],
+    ] as const;
+    const abandoned = await Promise.all(requests.map(([sql, waitType]) => running(sql, waitType)));
+    for (const { abandon } of abandoned) await abandon();
+    for (const { pid } of abandoned) await waitForExit(pid);
+    assert.equal(await server.value(`SELECT pg_terminate_backend(${older.pid})`), true);
+    standby.thaw();
+    await patient.attempt.acknowledged();
+  });
+
+  it("a canceled statement that would have created or removed a directory has not done so", async () => {
+    await server.value("CREATE DATABASE kept");
+    const directories = () => readdirSync(`${server.pgdata}/base`);
+    const before = directories();
     await stall();
-    // Version 13 cannot watch a client during a lock wait.
-    const client = await server.connect(major >= 14 ? {} : { options: "-c lock_timeout=2s" });
-    const attempt = new Attempt(client.query("UPDATE hot SET n = -1"));
-    const wait = `SELECT wait_event_type FROM pg_stat_activity WHERE pid = ${backendPid(client)}`;
-    await waitFor("the lock wait", async () => (await server.value(wait)) === "Lock");
-    client.connection.stream.destroy();
-    await attempt.failed();
-    await waitForExit(backendPid(client));
+    for (const sql of ["CREATE DATABASE canceled", "DROP DATABASE kept"]) {
+      const { pid, attempt } = await held(sql);
+      await server.value(`SELECT pg_cancel_backend(${pid})`);
+      assert.equal((await attempt.failed()).code, "57014");
+      assert.deepEqual(directories(), before, sql);
+    }
+  });
+
+  it("a CREATE DATABASE that began before the stall is not held after it has copied the files", async () => {
+    const [blocker, client] = [await server.connect(), await server.connect()];
+    await blocker.query("BEGIN; COMMENT ON DATABASE template1 IS NULL");
+    const notices: unknown[] = [];
+    client.on("notice", (notice) => notices.push(notice));
+    const attempt = new Attempt(client.query("CREATE DATABASE copied"));
+    await server.waitForTrue(
+      `(SELECT wait_event_type FROM pg_stat_activity WHERE pid = ${backendPid(client)}) = 'Lock'`,
+    );
+    await stall();
+    await blocker.query("ROLLBACK");
+    await waitsForStandby(server, backendPid(client));
+    standby.thaw();
+    await attempt.acknowledged();
+    assert.deepEqual(notices, []);
   });
 
   it("the time that a commit has queued behind a NOTIFY does not count as a stall", async () => {
