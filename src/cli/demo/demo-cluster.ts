@@ -22,6 +22,7 @@ import { findAgent, readView } from "../client/agent-client.js";
 import { type Pause, type Predicate, waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { findBindir } from "../node/bindir.js";
+import { escapeParameter } from "../routing/drivers.js";
 import { ownProgram, standalone } from "../run.js";
 import { superviseLauncher } from "../service/supervise.js";
 import { freePorts } from "./free-ports.js";
@@ -340,7 +341,7 @@ export class DemoCluster {
   /** Returns a libpq connection string that always reaches the primary. */
   connectionString(): string {
     const hosts = this.nodes.map((node) => `${node.address}:${node.port}`).join(",");
-    return `postgresql://${this.user}@${hosts}/postgres?target_session_attrs=read-write&passfile=${encodeURIComponent(this.passfile)}`;
+    return `postgresql://${this.user}@${hosts}/postgres?target_session_attrs=read-write&passfile=${escapeParameter(this.passfile)}`;
   }
 
   /** The connection string of this node's server, for libpq and `pg`. */

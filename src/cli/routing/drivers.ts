@@ -227,11 +227,19 @@ function needsEscapes(text: string): boolean {
   return encodeURIComponent(text) !== text;
 }
 
+/**
+ * Escapes the value of a URI's parameter. Slashes and colons stay, because systemd's units and Python's INI files give "%" a meaning
+ * of their own. SQLAlchemy would take an "@" for the end of a password.
+ */
+export function escapeParameter(value: string): string {
+  return encodeURIComponent(value).replaceAll("%2F", "/").replaceAll("%3A", ":");
+}
+
 /** Drivers take only whole numbers. */
 function query(parameters: Parameters): string {
   const pairs = Object.entries(parameters).flatMap(([name, value]) => {
     if (value === undefined) return [];
-    return `${name}=${typeof value === "number" ? Math.ceil(value) : [value].flat().map(encodeURIComponent).join(",")}`;
+    return `${name}=${typeof value === "number" ? Math.ceil(value) : [value].flat().map(escapeParameter).join(",")}`;
   });
   return pairs.length === 0 ? "" : `?${pairs.join("&")}`;
 }

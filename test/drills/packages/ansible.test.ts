@@ -20,7 +20,7 @@ import type { Repository } from "./repository.js";
 const awkward = `$HOME ~ "a" 'b'; \`c\` ä`;
 const secrets = { password: "password-of-the-app", passphrase: "backup-passphrase", parameter: "key-in-the-config" };
 const url =
-  "postgresql://app@127.0.0.1:5000/app?sslmode=verify-full&sslrootcert=%2Fvar%2Flib%2Fpg_replica-proxy.public%2Fca.crt";
+  "postgresql://app@127.0.0.1:5000/app?sslmode=verify-full&sslrootcert=/var/lib/pg_replica-proxy.public/ca.crt";
 
 const newest = execFileSync("scripts/test-tools/ansible.sh", ["--newest", "--where"], { encoding: "utf8" }).trim();
 

@@ -144,7 +144,7 @@ export function testUnderSystemd({ release, adopt, witness, publish }: Scenario)
     url = /postgresql:\S+/.exec(await app.run(`echo ${token} | pg_replica proxy setup --token-file -`))?.[0] ?? "";
     assert.equal(
       url,
-      "postgresql://app@127.0.0.1:5000/shop?sslmode=verify-full&sslrootcert=%2Fvar%2Flib%2Fpg_replica-proxy.public%2Fca.crt",
+      "postgresql://app@127.0.0.1:5000/shop?sslmode=verify-full&sslrootcert=/var/lib/pg_replica-proxy.public/ca.crt",
     );
     assert.equal(await asApplication(networkOfApp, app.fromOutside(url), "SELECT inet_client_addr()"), "10.77.0.4");
     await waitForApplication(6432);

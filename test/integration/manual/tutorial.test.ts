@@ -103,7 +103,7 @@ withMachines("the tutorial", () => {
       /Failover would work now.*in the background.*postgresql:\/\/.*config allow.*proxy token.*proxy setup/s,
     );
     assert.doesNotMatch(transcript, /ERROR|warning:/);
-    assert.match(transcript, /postgresql:\S+&sslmode=verify-full&sslrootcert=%2Fvar%2Flib%2Fpg_replica%2Fca.crt\s/);
+    assert.match(transcript, /postgresql:\S+&sslmode=verify-full&sslrootcert=\/var\/lib\/pg_replica\/ca.crt\s/);
     const [, planned] = /shared_buffers = (\d+MB)/.exec(transcript) ?? assert.fail(transcript);
     const isPlanned = `SELECT pg_size_bytes(current_setting('shared_buffers')) = pg_size_bytes('${planned}')`;
     for (const name of names) assert.equal(await on(name).sql(isPlanned), "t");
@@ -142,7 +142,7 @@ withMachines("the tutorial", () => {
     assert.doesNotMatch(await follow("Start the application's proxy"), /warning:|machine is lost/);
     assert.equal(
       url,
-      "postgresql://app@127.0.0.1:5000/app?sslmode=verify-full&sslrootcert=%2Fvar%2Flib%2Fpg_replica-proxy.public%2Fca.crt",
+      "postgresql://app@127.0.0.1:5000/app?sslmode=verify-full&sslrootcert=/var/lib/pg_replica-proxy.public/ca.crt",
     );
     const psql = (port: number, query: string) =>
       `PGPASSWORD="${password}" psql -XAt '${url.replace(":5000", `:${port}`)}' -c "${query}"`;

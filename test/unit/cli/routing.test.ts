@@ -125,5 +125,5 @@ test("a URI requires TLS if every data node does", () => {
   assert.deepEqual(modesOf(["verify-full", "verify-ca", "require"]), ["&sslmode=require"]);
   assert.deepEqual(modesOf(["verify-full", "prefer"]), [""]);
   assert.deepEqual(modesOf(["require"], { sslmode: "disable" }), ["&sslmode=disable"]);
-  assert.deepEqual(modesOf(["prefer"], { sslrootcert: "/a&b.crt" }), ["&sslmode=verify-full&sslrootcert=%2Fa%26b.crt"]);
+  assert.deepEqual(modesOf(["prefer"], { sslrootcert: "/a&b.crt" }), ["&sslmode=verify-full&sslrootcert=/a%26b.crt"]);
 });

@@ -40,7 +40,7 @@ test("with the cluster's CA on the host, the only URL verifies as much as the no
     assert.match(text, /Prisma Migrate.* sslmode=require&channel_binding=require/);
     return /\?(\S+)$/.exec(text)?.[1];
   };
-  assert.equal(parameters({}, true), "sslmode=verify-full&sslrootcert=%2Fp%2Fca.crt");
+  assert.equal(parameters({}, true), "sslmode=verify-full&sslrootcert=/p/ca.crt");
   assert.match(parameters({}, false) ?? "", /^sslmode=verify-ca&/);
   assert.match(parameters({ containers: ["10.88.0.0/16"] }, true) ?? "", /^sslmode=verify-ca&/);
 });
