@@ -25,7 +25,6 @@ import { HaproxyConsole } from "../../../src/features/proxy/cli/haproxy/console.
 import { Haproxy, type HaproxyGoal } from "../../../src/features/proxy/cli/haproxy/haproxy.js";
 import { LostServers } from "../../../src/features/proxy/cli/nodes/lost-servers.js";
 import { findProgram } from "../../../src/features/proxy/cli/processes/services.js";
-import { RefusalCertificate } from "../../../src/features/proxy/cli/refusal/certificate.js";
 import { Refuser } from "../../../src/features/proxy/cli/refusal/refuser.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
@@ -378,9 +377,7 @@ test("without a primary, waiting and new clients get 57P03, with or without TLS,
   const { cert, key } = selfSignedKeyPair();
   writeFileSync(poolerPaths(directory).cert, cert);
   writeFileSync(poolerPaths(directory).key, key);
-  for (const server of new Refuser(directory, new RefusalCertificate(directory), () => "the reason").listen(
-    assert.fail,
-  ))
+  for (const server of new Refuser(directory, () => "the reason").listen(assert.fail))
     context.after(() => server.close());
   const isRefused = (ssl: pg.ClientConfig["ssl"]) =>
     assert.rejects(new pg.Client({ host: "127.0.0.1", port: primaryPort, user: "app", ssl }).connect(), {

@@ -2,6 +2,8 @@
 // @postgres installed
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { parseEnv } from "node:util";
+import { parse as parseYaml } from "yaml";
 import { isolation } from "../../lab/cuts.js";
 import { Machine, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
@@ -84,17 +86,25 @@ withMachines("a proxy's trust in its cluster", () => {
     assert.doesNotMatch(await node.run("pg_replica doctor || true"), /plain HTTP|pooler/);
   });
 
-  test("that URL is told why there is no primary, and trusts the proxy only while it is refused", async () => {
-    const caFile = `${directory}.public/ca.crt`;
-    const nodesCa = await web.run(`tee /tmp/ca.crt < ${caFile}`);
+  test("that URL stays as it is in a unit, a .env file, an INI file, YAML and a shell", async () => {
+    const unit = `[Service]\nEnvironment=DATABASE_URL=${url}\nExecStart=/bin/true`;
+    await web.run(`echo '${unit}' > /tmp/shop.service`);
+    const loaded = await web.run("SYSTEMD_LOG_LEVEL=debug systemd-analyze verify --man=no /tmp/shop.service 2>&1");
+    assert.equal(/Environment: DATABASE_URL=(.*)/.exec(loaded)?.[1], url);
+    assert.deepEqual({ ...parseEnv(`DATABASE_URL=${url}`) }, { DATABASE_URL: url });
+    const readIni = 'import configparser as c; p = c.ConfigParser(); p.read("/tmp/shop.ini"); print(p["db"]["url"])';
+    assert.equal(await web.run(`echo '[db]\nurl = ${url}' > /tmp/shop.ini; /usr/bin/python3 -c '${readIni}'`), url);
+    assert.deepEqual(parseYaml(`url: ${url}`), { url });
+    assert.equal(await web.run(`DATABASE_URL="${url}" printenv DATABASE_URL`), url);
+  });
+
+  test("that URL is told why there is no primary, also if its driver has read the CA file before", async () => {
+    await web.run(`cp ${directory}.public/ca.crt /tmp/ca.crt`);
     const heal = await network.cut(isolation("web", ["node"]));
     try {
       await web.waitForCommand("cat /var/log/pg_replica-proxy.log", /refusing the clients/);
-      await web.waitForCommand(`! ${psql(url)} 2>&1`, /FATAL: +no primary is known/);
-      const otherReader = "postgresql://app@127.0.0.1:5000/postgres?sslmode=verify-ca&sslrootcert=/tmp/ca.crt";
-      assert.match(await web.run(psql(otherReader), { status: 2 }), /certificate verify failed/);
-      assert((await web.run(`cat ${caFile}`)).startsWith(nodesCa));
-      assert.equal(await web.run(`grep -rl 'PRIVATE KEY' ${directory} ${directory}.public`), `${directory}/pooler.key`);
+      for (const one of [url, url.replace(/sslrootcert=.*/, "sslrootcert=/tmp/ca.crt")])
+        await web.waitForCommand(`! ${psql(one)} 2>&1`, /FATAL: +no primary is known/);
     } finally {
       await heal();
     }

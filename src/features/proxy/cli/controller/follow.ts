@@ -101,8 +101,6 @@ class Controller {
       table: this.#routes,
       nodes: this.#nodes,
       isRevoked,
-      trust: () => this.#settings.trust,
-      savePublicCa: () => this.#updateSettings(this.#routes.best(performance.now())),
       log,
     });
     this.#programs = new ReplacedPrograms(directory, settings.port);
@@ -203,7 +201,7 @@ class Controller {
     if (!isOwnDirectory) return;
     try {
       if (writePoolerTrust(this.#directory, this.#settings.trust)) this.#pooler.requestReload();
-      writePublicCa(this.#directory, this.#settings.trust, this.#proxy.certificate.temporary);
+      writePublicCa(this.#directory, this.#settings.trust);
     } catch (error) {
       this.#logOnce("could not save the cluster's CA certificates", error);
     }

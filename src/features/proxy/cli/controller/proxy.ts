@@ -7,17 +7,14 @@ import { Queue } from "../../../../storage/queue.js";
 import { StaleStandbys } from "../../state/keeping-up.js";
 import type { PrimaryAccess } from "../../state/lockouts.js";
 import type { PoolerGoal, PoolerProblem, PoolerReport, Route, RouteTable } from "../../state/route.js";
-import type { ClusterTrust } from "../../state/trust.js";
 import { iniSetting, poolerPaths, readIni } from "../directory/files.js";
 import { closedRouting } from "../directory/haproxy-files.js";
 import { admittedNetworks, isLocalProxy, type ProxySettings, readProxySettings } from "../directory/settings.js";
-import { verificationOf } from "../directory/trust-files.js";
 import { Haproxy, type HaproxyGoal } from "../haproxy/haproxy.js";
 import { ProxyRoutes } from "../haproxy/routes.js";
 import type { NodeAddresses } from "../nodes/addresses.js";
 import { LostServers } from "../nodes/lost-servers.js";
 import { pgbouncerPid, pgbouncerVersion } from "../processes/pgbouncer.js";
-import { RefusalCertificate } from "../refusal/certificate.js";
 import { Refuser } from "../refusal/refuser.js";
 import { checkOwnAddresses } from "./address-check.js";
 
@@ -27,14 +24,10 @@ export interface ProxyOptions {
   readonly table: RouteTable;
   readonly nodes: NodeAddresses;
   readonly isRevoked: () => boolean;
-  readonly trust: () => ClusterTrust | undefined;
-  /** Updates the applications' copy of the CA, with the `temporary` certificate of `ProxyController.certificate`. */
-  readonly savePublicCa: () => void;
   readonly log: (text: string) => void;
 }
 
 export class ProxyController {
-  readonly certificate: RefusalCertificate;
   readonly #options: ProxyOptions;
   readonly #stale = new StaleStandbys();
   readonly #lost = new LostServers();
@@ -53,7 +46,6 @@ export class ProxyController {
   constructor(options: ProxyOptions) {
     const { directory, log } = options;
     this.#options = options;
-    this.certificate = new RefusalCertificate(directory);
     this.#routes = new ProxyRoutes(options.nodes);
     this.#haproxy = new Haproxy(directory, log);
     this.#settings = readProxySettings(directory);
@@ -63,7 +55,7 @@ export class ProxyController {
   listen(): void {
     const { directory, table, log } = this.#options;
     const reason = () => table.goal(performance.now()).refusal ?? "the cluster has no primary";
-    new Refuser(directory, this.certificate, reason).listen(log);
+    new Refuser(directory, reason).listen(log);
   }
 
   get report(): Pick<PoolerReport, "addresses" | "access"> {
@@ -133,26 +125,9 @@ export class ProxyController {
   });
 
   #noteRefusal(refusal: string | undefined): void {
-    if (refusal === this.#refusal) return;
-    // The controller's next round removes it from the applications' file, so that no client waits for the disk.
-    if (refusal === undefined) this.certificate.dropTemporary();
-    else {
-      if (this.#refusal === undefined) this.#publishCertificate();
+    if (refusal !== undefined && refusal !== this.#refusal)
       this.#options.log(`refusing the clients that would have to wait: ${refusal}`);
-    }
     this.#refusal = refusal;
-  }
-
-  #publishCertificate(): void {
-    const { directory, trust, savePublicCa, log } = this.#options;
-    try {
-      // The operator's own CA may have issued PgBouncer's certificate, which the clients on all hosts then accept.
-      if (this.#settings === null || !verificationOf(directory, trust())?.coversLoopback) return;
-      this.certificate.createTemporary();
-      savePublicCa();
-    } catch (error) {
-      log(`clients that verify the server will not see why they are refused: ${describeError(error)}`);
-    }
   }
 
   get primaryAccess(): PrimaryAccess {

@@ -35,12 +35,11 @@ export function writePoolerTrust(directory: string, trust: ClusterTrust | undefi
 /**
  * Writes the certificates that this host's applications trust, so that one URL verifies all three ports. The cluster's CA comes
  * first, because some drivers read only one. Trusting PgBouncer's key permits nothing new: whoever has it can rewrite this file.
- * @param temporary see `RefusalCertificate`
  */
-export function writePublicCa(directory: string, trust: ClusterTrust | undefined, temporary?: string): void {
+export function writePublicCa(directory: string, trust: ClusterTrust | undefined): void {
   if (trust === undefined || !existsSync(publicDirectory(directory))) return;
   const pooler = parseCertificates(readFileIfThere(poolerPaths(directory).cert) ?? "").filter(isPoolerSelfSigned);
-  const texts = [trust.ca, ...pooler.map(String), ...(temporary === undefined ? [] : [temporary])];
+  const texts = [trust.ca, ...pooler.map(String)];
   update(publicCaFile(directory), texts.map((text) => `${text.trimEnd()}\n`).join(""), 0o644);
 }
 

@@ -10,7 +10,7 @@ import { protocolMessage } from "../../../../postgres/client/libpq.js";
 import { removeFileSync } from "../../../../storage/durable-file.js";
 import { iniSetting, poolerPaths, readIni } from "../directory/files.js";
 import { haproxyPaths } from "../directory/haproxy-files.js";
-import type { RefusalCertificate } from "./certificate.js";
+import { RefusalCertificate } from "./certificate.js";
 
 /** The codes that take the place of a startup packet's protocol version. */
 const requests = { cancel: 80877102, tls: 80877103, gss: 80877104 };
@@ -29,9 +29,9 @@ export class Refuser {
   readonly #reason: () => string;
   readonly #certificate: RefusalCertificate;
 
-  constructor(directory: string, certificate: RefusalCertificate, reason: () => string) {
+  constructor(directory: string, reason: () => string) {
     this.#directory = directory;
-    this.#certificate = certificate;
+    this.#certificate = new RefusalCertificate(directory);
     this.#reason = reason;
   }
 
