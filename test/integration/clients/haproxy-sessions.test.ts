@@ -6,8 +6,10 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { copyFileSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { connect, createServer, type Server, type Socket } from "node:net";
+import { networkInterfaces } from "node:os";
 import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import pg from "pg";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
@@ -15,6 +17,7 @@ import { poolerPaths } from "../../../src/features/proxy/cli/directory/files.js"
 import {
   haproxyArguments,
   haproxyPaths,
+  listeners,
   type Routing,
   writeProxySettings,
 } from "../../../src/features/proxy/cli/directory/haproxy-files.js";
@@ -30,7 +33,7 @@ import { temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 
 /** Each server answers with its name. HAProxy starts with the files of a new directory. */
-async function startProxy(context: TestContext, admit: readonly string[] = []) {
+async function startProxy(context: TestContext, admit: readonly string[] = [], bind = "127.0.0.1") {
   const [primaryPort = 0, readPort = 0, ...ports] = await freePorts(5);
   const servers = ["a", "b", "c"].map((name, at) => ({ name, ip: "127.0.0.1", port: ports[at] ?? 0 }));
   const listening = new Map<string, Server>();
@@ -40,7 +43,7 @@ async function startProxy(context: TestContext, admit: readonly string[] = []) {
     context.after(() => server.close());
     await once(server.listen(port, ip), "listening");
   }
-  const settings = { ...defaultProxySettings, bind: "127.0.0.1", primaryPort, readPort, admit };
+  const settings = { ...defaultProxySettings, bind, primaryPort, readPort, admit };
   const directory = temporaryDirectory();
   writeProxySettings(directory, settings);
   const install = () => {
@@ -74,7 +77,13 @@ async function startProxy(context: TestContext, admit: readonly string[] = []) {
   await restart();
 
   let reloads = 0;
-  const haproxy = new Haproxy(directory, (text) => (reloads += Number(text.startsWith("reloaded"))));
+  /** The nodes that do not answer. */
+  const gone = new Set<string>();
+  const isGone = (ip: string, port: number) =>
+    servers.some((server) => server.ip === ip && server.port === port && gone.has(server.name));
+  const newController = () =>
+    new Haproxy(directory, (text) => (reloads += Number(text.startsWith("reloaded"))), isGone);
+  const haproxy = newController();
   const admitted = [{ network: "127.0.0.0/8", kind: "admitted" }] as const;
   /** Knows only the nodes that it names. */
   const goal = (primary: string, ...read: string[]): HaproxyGoal & { readonly routing: Routing } => ({
@@ -102,6 +111,8 @@ async function startProxy(context: TestContext, admit: readonly string[] = []) {
     directory,
     listening,
     haproxy,
+    newController,
+    gone,
     goal,
     install,
     restart,
@@ -110,6 +121,16 @@ async function startProxy(context: TestContext, admit: readonly string[] = []) {
     reloads: () => reloads,
     waitForLog: (line: RegExp) => waitFor(`HAProxy to log ${line}`, () => line.test(log) || log),
   };
+}
+
+/** Returns its certificate. */
+function startRefuser(context: TestContext, directory: string): string {
+  const { cert, key } = selfSignedKeyPair();
+  writeFileSync(poolerPaths(directory).cert, cert);
+  writeFileSync(poolerPaths(directory).key, key);
+  for (const server of new Refuser(directory, () => "the reason").listen(assert.fail))
+    context.after(() => server.close());
+  return cert;
 }
 
 /** `server` is the name of the first server that answers. */
@@ -345,12 +366,118 @@ test("HAProxy is not reloaded for new listeners while proxy setup is about to re
 });
 
 test("a client that gives up while it waits is not logged as admitted", async (context) => {
-  const { haproxy, goal, directory, primaryPort, waitForLog } = await startProxy(context);
-  await haproxy.converge({ ...goal("a", "c"), held: ["primary"] });
+  const { haproxy, goal, directory, primaryPort, waitForLog, convergeUntil } = await startProxy(context);
+  startRefuser(context, directory);
+  const held = { ...goal("a", "c"), held: ["primary"] } as const;
+  await haproxy.converge(held);
   const { socket } = await open(primaryPort);
   await waitFor("the client to wait", () => new HaproxyConsole(directory).hasWaitingSessions());
   socket.end();
+  await convergeUntil(
+    "its session to end",
+    () => held,
+    () => socket.destroyed,
+  );
   await waitForLog(/on the primary address .* was dropped (while it waited for a primary|before a node accepted it)/);
+});
+
+test("clients that have given up reach no primary, although HAProxy ignores abortonclose", async (context) => {
+  const proxy = await startProxy(context, [], "*");
+  const { haproxy, goal, directory, primaryPort, readPort, listening, restart } = proxy;
+  const { config, worker } = haproxyPaths(directory);
+  writeFileSync(config, readFileSync(config, "utf8").replaceAll("option abortonclose", ""));
+  await restart();
+  startRefuser(context, directory);
+  const { routing, ...rest } = goal("a", "c");
+  const admitted = ["127.0.0.0/8", "::1/128"].map((network) => ({ network, kind: "admitted" as const }));
+  const serving = { ...rest, routing: { ...routing, verdicts: { primary: admitted, read: admitted } } };
+  const held = { ...serving, held: listeners };
+  await haproxy.converge(held);
+  const patient = await open(primaryPort);
+  const hosts = Object.values(networkInterfaces()).flatMap((all = []) => all.filter(({ internal }) => internal));
+  const leaving = hosts.flatMap(({ address }) => [primaryPort, readPort].map((port) => connect(port, address)));
+  for (const socket of leaving) socket.on("error", () => {}).write("any startup packet");
+  const countWaiting = async () => (await text(connect(worker).end("show sess\n"))).match(/ srv=WAITING/g)?.length;
+  await waitFor("all clients to wait", async () => (await countWaiting()) === leaving.length + 1);
+  for (const socket of leaving) socket.destroy();
+  await waitFor("their sessions to end", () => haproxy.converge(held).then(async () => (await countWaiting()) === 1));
+  await proxy.waitForLog(/on the read address .* was dropped while it waited for a primary/);
+  let arrivals = 0;
+  for (const server of listening.values()) server.on("connection", () => arrivals++);
+  await haproxy.converge(serving);
+  assert.deepEqual([await patient.server, await (await open(readPort)).server, arrivals], ["a", "c", 2]);
+});
+
+test("a constant stream of clients is served through pauses and reloads, and does not put the reloads off", async (context) => {
+  const { haproxy, goal, directory, primaryPort, readPort, install, reloadWith } = await startProxy(context);
+  await haproxy.converge(goal("a", "c"));
+  const visit = async (port: number) => {
+    const { socket, server } = await open(port);
+    return server.finally(() => socket.destroy());
+  };
+  const [writers, readers]: [Array<Promise<string>>, Array<Promise<string>>] = [[], []];
+  const stream = setInterval(() => {
+    writers.push(visit(primaryPort));
+    readers.push(visit(readPort));
+  }, 5);
+  try {
+    for (let round = 0; round < 3; round++) {
+      await haproxy.converge({ ...goal("a", "c"), held: listeners });
+      await waitFor("clients to wait", () => new HaproxyConsole(directory).hasWaitingSessions());
+      install();
+      await reloadWith(goal("a", "c"));
+    }
+  } finally {
+    clearInterval(stream);
+  }
+  assert.deepEqual(new Set(await Promise.all(writers)), new Set("a"));
+  assert.deepEqual(new Set(await Promise.all(readers)), new Set("c"));
+});
+
+test("without the controller's confirmation, only the first sessions are delayed", async (context) => {
+  const { haproxy, goal, directory, primaryPort, restart } = await startProxy(context);
+  const { config, worker } = haproxyPaths(directory);
+  writeFileSync(config, readFileSync(config, "utf8").replace(/delay \d+ms/g, "delay 1h"));
+  await restart();
+  await haproxy.converge(goal("a", "c"));
+  const ask = (command: string) => text(connect(worker).end(`${command}\n`));
+  await ask("experimental-mode on;set var proc.confirmed_until int(0)");
+  const first = await open(primaryPort);
+  await waitFor("the first session to be delayed", async () =>
+    / fe=primary .* srv=<none>/.test(await ask("show sess")),
+  );
+  const isServed = async () => {
+    const { socket, server } = await open(primaryPort);
+    context.after(() => socket.destroy());
+    return (await Promise.race([server, sleep(200)])) === "a";
+  };
+  await waitFor("a later session to be served", isServed);
+  assert.equal(first.socket.bytesRead, 0);
+});
+
+test("refusals end the sessions on servers that do not answer, in every worker, and no others", async (context) => {
+  const proxy = await startProxy(context);
+  const { haproxy, goal, gone, primaryPort, readPort } = proxy;
+  await haproxy.converge(goal("a", "c"));
+  const early = await open(primaryPort);
+  await early.server;
+  proxy.install();
+  await proxy.reloadWith(goal("a", "c"));
+  const [late, reader] = [await open(primaryPort), await open(readPort)];
+  assert.deepEqual([await late.server, await reader.server], ["a", "c"]);
+  gone.add("a");
+  const refusing = { ...goal("a", "c"), held: ["primary"], refuses: true } as const;
+  const haveEnded = () => early.socket.destroyed && late.socket.destroyed;
+  await proxy.convergeUntil("the sessions on the primary to end", () => refusing, haveEnded);
+  reader.socket.write("hello");
+  assert.equal(String(await once(reader.socket, "data")), "c");
+
+  gone.add("c");
+  const successor = proxy.newController();
+  const converge = () => successor.converge({ held: [], routing: null, refuses: true });
+  await waitFor("a controller that knows no node to end the last", () =>
+    converge().then(() => reader.socket.destroyed),
+  );
 });
 
 const cancelRequest = Buffer.from("0000001004d2162e0000000100000002", "hex");
@@ -374,11 +501,7 @@ test("a cancel request goes to the last target while sessions wait, and does not
 
 test("without a primary, waiting and new clients get 57P03, with or without TLS, until there is a target", async (context) => {
   const { haproxy, goal, directory, primaryPort, readPort, waitForLog } = await startProxy(context);
-  const { cert, key } = selfSignedKeyPair();
-  writeFileSync(poolerPaths(directory).cert, cert);
-  writeFileSync(poolerPaths(directory).key, key);
-  for (const server of new Refuser(directory, () => "the reason").listen(assert.fail))
-    context.after(() => server.close());
+  const cert = startRefuser(context, directory);
   const isRefused = (ssl: pg.ClientConfig["ssl"]) =>
     assert.rejects(new pg.Client({ host: "127.0.0.1", port: primaryPort, user: "app", ssl }).connect(), {
       severity: "FATAL",
@@ -430,9 +553,9 @@ test("sessions wait while the controller that was to refuse them is dead", async
 });
 
 test("a controller that starts during an outage takes the former primary from HAProxy", async (context) => {
-  const { haproxy, goal, directory, primaryPort, readPort } = await startProxy(context);
+  const { haproxy, newController, goal, primaryPort, readPort } = await startProxy(context);
   await haproxy.converge(goal("a", "c"));
-  const successor = new Haproxy(directory, () => {});
+  const successor = newController();
   await successor.converge({ held: [], routing: null, refuses: false });
   assert.equal(await (await open(primaryPort)).server, "a");
   await successor.converge({ held: ["primary", "read"], routing: null, refuses: false });
@@ -445,7 +568,7 @@ test("a controller that starts during an outage takes the former primary from HA
 test("an HAProxy that still has the servers and backends of 0.9.0 is directed, and reloaded", async (context) => {
   const { haproxy, goal, directory, primaryPort, restart, reloadWith } = await startProxy(context);
   const { config } = haproxyPaths(directory);
-  const added = /^.*(use_backend|(NO_PRIMARY|WAITING_2) unix).*\n|^(backend .*|listen relay)\n( .*\n)*/gm;
+  const added = /^.*(_backend|proc\.|(NO_PRIMARY|WAITING_2) unix).*\n|^(backend .*|listen relay)\n( .*\n)*/gm;
   writeFileSync(
     config,
     readFileSync(config, "utf8")
@@ -467,7 +590,7 @@ test("a server counts as lost after more than 10 s without a connection, and unt
   let nowMs = 0;
   const poll = () => {
     nowMs += 500;
-    return lost.poll("127.0.0.1", port, nowMs);
+    return lost.poll("127.0.0.1", port, nowMs) === "lost";
   };
   await waitFor("the server to be lost", poll, 20_000, 5);
   assert(nowMs > 11_000);

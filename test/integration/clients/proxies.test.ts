@@ -12,6 +12,8 @@ import pg from "pg";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { noPrimaryIni, poolerPaths } from "../../../src/features/proxy/cli/directory/files.js";
+import { confirmedForMs } from "../../../src/features/proxy/cli/directory/haproxy-files.js";
+import { HaproxyConsole } from "../../../src/features/proxy/cli/haproxy/console.js";
 import { ping } from "../../../src/features/proxy/cli/nodes/ping.js";
 import { findProgram } from "../../../src/features/proxy/cli/processes/services.js";
 import { checkProxyHost } from "../../../src/features/proxy/cli/setup/doctor.js";
@@ -26,6 +28,7 @@ import { pgReplica } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
 import { firstEvents } from "../../support/events.js";
 import { isServerError, sessionEnded } from "../../support/expected-errors.js";
+import { freeze } from "../../support/freeze.js";
 import { trapPromotion } from "../../support/promotion-trap.js";
 
 let proxy: TestPooler;
@@ -391,6 +394,26 @@ scenario("a new session waits for the next primary in a switchover, and after a 
   await Promise.all([waitForHold(), crashWhenReplicated(cluster, primary)]).finally(trap.thaw);
   await withClient(config, (client) => client.query("INSERT INTO notes DEFAULT VALUES"));
   await trap.remove();
+});
+
+scenario("a frozen HAProxy holds up no switchover, and leaves no client on the former primary", async (cluster) => {
+  const open = await session(proxy.primaryPort);
+  const ended = new Promise((resolve) => open.once("end", resolve));
+  const config = { ...proxy.through(proxy.primaryPort), connectionTimeoutMillis: timeoutMs };
+  const thaw = freeze((await new HaproxyConsole(proxy.directory).worker()).pid);
+  const [frozenAtMs, before] = [Date.now(), proxy.log.length];
+  const arrivals = Promise.all(Array.from({ length: 10 }, () => proxy.serverPort(config)));
+  try {
+    await run(cluster, "switchover", "--yes");
+    await cluster.waitForHealthy();
+    await waitFor("the controller to notice", () => proxy.log.includes("HAProxy: its console did not answer", before));
+    await waitFor("its confirmation to run out", () => Date.now() > frozenAtMs + confirmedForMs);
+  } finally {
+    thaw();
+  }
+  const { port } = cluster.node((await standing(cluster)).primary);
+  await ended;
+  assert.deepEqual(new Set(await arrivals), new Set([port]));
 });
 
 scenario("sessions outlast a replaced HAProxy and a removed node, but not a revoked key", async (cluster) => {

@@ -40,6 +40,7 @@ type Outage = (primary: DemoNode, standbys: readonly DemoNode[]) => Promise<() =
 
 const outageMs = 5000;
 const arrivalMs = 500;
+const poolSize = 20;
 const stops: Array<() => unknown> = [];
 const poolers: TestPooler[] = [];
 
@@ -210,6 +211,49 @@ inLab("proxies during short outages", () => {
     for (const config of [direct, ...poolers.map((one) => one.config)])
       await psql(config, "target_session_attrs=read-write");
   });
+
+  const losses: Record<string, (primary: DemoNode) => ReturnType<Outage>> = {
+    "is lost": (primary) => cutOff([primary]),
+    hangs: freezeHost,
+  };
+  for (const [what, lose] of Object.entries(losses)) {
+    scenario(
+      `if the primary ${what} and only a standby remains, sessions end and that standby serves reads`,
+      async (cluster) => {
+        const primary = await cluster.waitForPrimary(names(cluster));
+        routes ??= await startProxies(cluster, primary);
+        const proxy = poolers[0] ?? assert.fail();
+        const [down, last] = cluster.nodes.filter((node) => node !== primary);
+        assert(down !== undefined && last !== undefined);
+        const reads = async () => (await proxy.serverPort(proxy.through(proxy.readPort))) === last.port;
+        const ends: Array<() => unknown> = [await cutOff([down])];
+        try {
+          await waitFor("the read address to lead to the remaining standby", reads, 60_000);
+          const queued = await Promise.all(poolers.map(({ config }) => session(config, "SELECT")));
+          const wholePools = poolers.flatMap(({ config }) => Array<pg.ClientConfig>(poolSize).fill(config));
+          const open: pg.Client[] = [];
+          for (const config of [proxy.through(proxy.primaryPort), ...wholePools])
+            open.push(await session(config, "BEGIN"));
+          for (const pooler of poolers) pooler.log = "";
+          ends.push(await lose(primary));
+          const failures = open.map((client) =>
+            assert.rejects(client.query("SELECT"), /terminated|ECONNRESET|timeout$/),
+          );
+          let ended = 0;
+          for (const client of open) client.on("end", () => ended++);
+          await waitFor("the sessions to end", () => ended === open.length || proxy.log, 50_000);
+          await Promise.all(failures);
+          await waitFor("the refusals", () =>
+            poolers.every(({ log }) => /closed \d+ busy.*resumed, so that/s.test(log)),
+          );
+          for (const client of queued) await assert.rejects(client.query("SELECT"), { code: "57P03" });
+          await waitFor("the read address to lead to that standby again", reads, 60_000);
+        } finally {
+          for (const end of ends) await end();
+        }
+      },
+    );
+  }
 
   scenario("HAProxy moves clients that are connecting to a silent primary to its successor", async (cluster) => {
     const primary = await cluster.waitForPrimary(names(cluster));

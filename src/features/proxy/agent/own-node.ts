@@ -21,7 +21,9 @@ const unknownClients: StandbyClients = { busy: [], others: [] };
 export class OwnNode {
   readonly #options: OwnNodeOptions;
   #progress = behind;
-  #isReadable = false;
+  /** The last verdict that had a majority and the position of a primary. */
+  #keptUp = false;
+  #reads: Pick<RouteNode, "isReadable" | "wasKeepingUp"> = { isReadable: false };
   #lagging: StandbyClients | undefined;
   #silentSinceMs: number | null = null;
   #rules: readonly RouteRule[] | undefined;
@@ -45,7 +47,7 @@ export class OwnNode {
   }
 
   get condition(): Omit<RouteNode, "name"> {
-    return { isReadable: this.#isReadable, lagging: this.#lagging, rules: this.#rules };
+    return { ...this.#reads, lagging: this.#lagging, rules: this.#rules };
   }
 
   /** Never rejects. A poll must not wait for it, because the server may hang. */
@@ -97,9 +99,11 @@ export class OwnNode {
     // A node that is cut off cannot know how far behind it is.
     this.#progress = isStandby && view.quorum ? noteReplay(this.#progress, replayLsn, lagBytes, clock.now()) : behind;
     const { keepsUp, goal } = this.#progress;
-    const isReadable = keepsUp && replayDelayMs === undefined && sources.isReplica(view);
-    if (isReadable !== this.#isReadable) this.#revision++;
-    this.#isReadable = isReadable;
+    if (!isStandby || (view.quorum && lagBytes !== null)) this.#keptUp = keepsUp;
+    const takesReads = this.#keptUp && replayDelayMs === undefined && sources.isReplica(view);
+    const reads = { isReadable: takesReads && keepsUp, ...(takesReads && !keepsUp && { wasKeepingUp: true as const }) };
+    if (JSON.stringify(reads) !== JSON.stringify(this.#reads)) this.#revision++;
+    this.#reads = reads;
     return isStandby && !keepsUp && (goal !== null || !view.quorum);
   }
 

@@ -288,7 +288,7 @@ export class Poolers {
     const { ownNode, ownNodePart, selfId } = this.#options;
     const self = memberById(state, selfId);
     const hasRules = knownRevision.endsWith(` ${ownNode?.rulesId}`);
-    const unvouched = ownNodePart?.isFailing && { isReadable: false, lagging: undefined };
+    const unvouched = ownNodePart?.isFailing && { isReadable: false, wasKeepingUp: undefined, lagging: undefined };
     return {
       revision: this.#revision(status),
       token: state.current ?? { term: 0, index: 0 },

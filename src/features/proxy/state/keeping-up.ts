@@ -42,6 +42,32 @@ export function noteReplay(
   return { keepsUp: keepsUp && isInTime, goal };
 }
 
+/** See `RouteNode`. */
+interface ReadOffer {
+  readonly name: string;
+  readonly isReadable: boolean;
+  readonly wasKeepingUp?: true | undefined;
+}
+
+/**
+ * A proxy's choice of the standbys that may serve reads although they have lost the majority. Such a standby cannot know whether a
+ * primary has gone on without it. The proxy leaves it out if it has itself seen that.
+ */
+export class LastStandbys {
+  readonly #readableAtMs = new Map<string, Millis>();
+  /** The first and the last time at which a primary was writable. */
+  #served: { readonly fromMs: Millis; readonly untilMs: Millis } | null = null;
+
+  /** @param hasPrimary true if a primary has just confirmed that it is writable */
+  choose(nodes: readonly ReadOffer[], hasPrimary: boolean, nowMs: Millis): string[] {
+    if (hasPrimary) this.#served = { fromMs: this.#served?.fromMs ?? nowMs, untilMs: nowMs };
+    for (const { name, isReadable } of nodes) if (isReadable) this.#readableAtMs.set(name, nowMs);
+    const served = this.#served;
+    const missedMs = (name: string) => (served ? served.untilMs - (this.#readableAtMs.get(name) ?? served.fromMs) : 0);
+    return nodes.flatMap(({ name, wasKeepingUp }) => (wasKeepingUp && missedMs(name) <= readLagLimitMs ? name : []));
+  }
+}
+
 export interface LaggingStandby {
   readonly name: string;
   readonly clients: StandbyClients;

@@ -99,6 +99,8 @@ export interface RouteNode {
   readonly name: string;
   /** True for a standby that keeps up with the primary. */
   readonly isReadable: boolean;
+  /** Set for a standby that was readable until it lost the majority, and has not compared itself with a primary since. Absent in 0.10.0. */
+  readonly wasKeepingUp?: true | undefined;
   /** Set while it is a standby that has fallen behind or is cut off and has clients, or while its server hangs. */
   readonly lagging?: StandbyClients | undefined;
   /** Its rules for TCP connections, in their order. Absent until it has read them, and if the pooler has them already. */

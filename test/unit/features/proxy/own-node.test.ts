@@ -8,7 +8,12 @@ import { SteppedClock } from "../../agent/stepped-clock.js";
 /** A standby whose replay stands still. */
 function standby() {
   const clock = new SteppedClock();
-  const server = { state: "streaming", clients: { busy: [], others: [] } as StandbyClients };
+  const server = {
+    state: "streaming",
+    quorum: true,
+    lagBytes: 8 as number | null,
+    clients: { busy: [], others: [] } as StandbyClients,
+  };
   const node = new OwnNode({
     clock,
     sources: {
@@ -19,15 +24,17 @@ function standby() {
     },
     proxySources: () => [],
     isServerUp: () => server.state === "streaming",
-    view: () =>
-      ({ quorum: true, self: { role: "standby", state: server.state, replayLsn: "0/100", lagBytes: 8 } }) as NodeView,
+    view: () => {
+      const { quorum, state, lagBytes } = server;
+      return { quorum, self: { role: "standby", state, replayLsn: "0/100", lagBytes } } as NodeView;
+    },
   });
   const laggingAfter = async (ms: number) => {
     await clock.advance(ms);
     await node.refresh();
     return node.condition.lagging;
   };
-  return { server, laggingAfter };
+  return { server, node, laggingAfter };
 }
 
 test("a lagging standby asks for its sessions to be ended only if it has clients", async () => {
@@ -45,4 +52,20 @@ test("a standby asks for its sessions to be ended once its server has hung for 1
   assert.deepEqual(await laggingAfter(1000), { busy: [], others: [] });
   server.state = "stopped";
   assert.equal(await laggingAfter(1000), undefined);
+});
+
+test("a standby that has lost the majority says whether it kept up until then", async () => {
+  const { server, node, laggingAfter } = standby();
+  const offerWith = async (quorum: boolean, lagBytes: number | null) => {
+    Object.assign(server, { quorum, lagBytes });
+    await laggingAfter(1000);
+    const { isReadable, wasKeepingUp } = node.condition;
+    return isReadable ? "readable" : wasKeepingUp ? "was keeping up" : "none";
+  };
+  assert.equal(await offerWith(false, null), "none");
+  assert.equal(await offerWith(true, 0), "readable");
+  assert.equal(await offerWith(false, null), "was keeping up");
+  assert.equal(await offerWith(true, null), "was keeping up");
+  assert.equal(await offerWith(true, 8), "none");
+  assert.equal(await offerWith(false, null), "none");
 });

@@ -14,6 +14,7 @@ import { isUnusedPooler } from "../../../../src/features/proxy/cli/setup/host.js
 import { adoptedSettings, chooseSettings } from "../../../../src/features/proxy/cli/setup/setup.js";
 import { isSameCluster, parseProxyToken } from "../../../../src/features/proxy/cli/setup/token.js";
 import {
+  LastStandbys,
   leaveForPrimaryMs,
   leaveForStandbyMs,
   noteReplay,
@@ -55,6 +56,32 @@ test("a proxy applies the rules of the node that it routes to, and holds reads o
   const kinds = ({ routing }: ReturnType<typeof goal>) =>
     Object.values(routing.verdicts).map((all) => all?.find(({ network }) => networkContains(network, client))?.kind);
   assert.deepEqual(kinds(goal("b")), ["admitted", "gains"]);
+});
+
+test("a standby without a majority serves reads only if the last primary cannot, also for a proxy that knows none", () => {
+  const servers = ["a", "b"].map((name) => ({ name, host: "10.0.0.9", port: 5432 }));
+  const goalAfter = (status: "open" | "hold", lost: string[], refusal?: string) => {
+    const routes = new ProxyRoutes({ of: ({ host }) => ({ ip: host, source }) });
+    routes.follow({ status, primary: servers[0] ?? null, servers });
+    const ofPrimary = { paused: true, isHoldOver: true as const, ...(refusal && { refusal }) };
+    const { held, routing } = routes.goal(defaultProxySettings, ofPrimary, [], lost, ["b"]);
+    return [held, routing?.targets];
+  };
+  assert.deepEqual(goalAfter("open", []), [["primary"], { primary: ["a"], read: ["a"] }]);
+  assert.deepEqual(goalAfter("open", ["a"]), [["primary"], { primary: ["a"], read: ["b"] }]);
+  assert.equal(goalAfter("hold", [])[1], undefined);
+  assert.deepEqual(goalAfter("hold", [], "why"), [["primary"], { primary: [], read: ["b"] }]);
+});
+
+test("a standby without a majority serves no reads if the proxy has seen the primary go on without it", () => {
+  const readable = (name: string) => ({ name, isReadable: true });
+  const cutOff = (name: string) => ({ name, isReadable: false, wasKeepingUp: true as const });
+  const all = ["b", "c", "d"].map(cutOff);
+  const last = new LastStandbys();
+  last.choose([readable("b"), readable("c")], true, 0);
+  last.choose([readable("b"), cutOff("c")], true, 60_000);
+  assert.deepEqual(last.choose(all, false, 3_600_000), ["b"]);
+  assert.deepEqual(new LastStandbys().choose([...all, { name: "e", isReadable: false }], false, 0), ["b", "c", "d"]);
 });
 
 function routesWith(rules: Record<string, readonly string[]>): ProxyRoutes {

@@ -26,7 +26,7 @@ import {
 import { writePoolerTrust, writePublicCa } from "../directory/trust-files.js";
 import { migrateDirectory } from "../migration/migrate.js";
 import { NodeAddresses } from "../nodes/addresses.js";
-import { tryConnect } from "../nodes/lost-servers.js";
+import { LostServers, tryConnect } from "../nodes/lost-servers.js";
 import { agentOnThisMachine } from "../nodes/machine-node.js";
 import { agentHost, findRoute, pollRoute, RevokedKeyError, routePoller } from "../nodes/route-client.js";
 import { Pooler } from "../pgbouncer/pgbouncer.js";
@@ -93,13 +93,15 @@ class Controller {
     this.#log = log;
     const { addresses } = poolerPaths(directory);
     this.#nodes = new NodeAddresses(addresses, (error) => this.#logOnce(`could not update "${addresses}"`, error));
-    this.#pooler = new Pooler(directory, settings.port, log);
+    const lost = new LostServers();
+    this.#pooler = new Pooler(directory, settings.port, log, lost.isGone);
     const isRevoked = () => this.#revokedKey !== null;
     this.#proxy = new ProxyController({
       directory,
       pooledPort: settings.port,
       table: this.#routes,
       nodes: this.#nodes,
+      lost,
       isRevoked,
       log,
     });

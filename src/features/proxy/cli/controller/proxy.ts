@@ -4,7 +4,7 @@ import { describeError } from "../../../../cli/errors.js";
 import { isLoopback } from "../../../../cli/node/peers.js";
 import type { ProxyAddresses } from "../../../../control/view/node-view.js";
 import { Queue } from "../../../../storage/queue.js";
-import { StaleStandbys } from "../../state/keeping-up.js";
+import { LastStandbys, StaleStandbys } from "../../state/keeping-up.js";
 import type { PrimaryAccess } from "../../state/lockouts.js";
 import type { PoolerGoal, PoolerProblem, PoolerReport, Route, RouteTable } from "../../state/route.js";
 import { iniSetting, poolerPaths, readIni } from "../directory/files.js";
@@ -13,7 +13,7 @@ import { admittedNetworks, isLocalProxy, type ProxySettings, readProxySettings }
 import { Haproxy, type HaproxyGoal } from "../haproxy/haproxy.js";
 import { ProxyRoutes } from "../haproxy/routes.js";
 import type { NodeAddresses } from "../nodes/addresses.js";
-import { LostServers } from "../nodes/lost-servers.js";
+import type { LostServers } from "../nodes/lost-servers.js";
 import { pgbouncerPid, pgbouncerVersion } from "../processes/pgbouncer.js";
 import { Refuser } from "../refusal/refuser.js";
 import { checkOwnAddresses } from "./address-check.js";
@@ -23,6 +23,7 @@ export interface ProxyOptions {
   readonly pooledPort: number;
   readonly table: RouteTable;
   readonly nodes: NodeAddresses;
+  readonly lost: LostServers;
   readonly isRevoked: () => boolean;
   readonly log: (text: string) => void;
 }
@@ -30,7 +31,7 @@ export interface ProxyOptions {
 export class ProxyController {
   readonly #options: ProxyOptions;
   readonly #stale = new StaleStandbys();
-  readonly #lost = new LostServers();
+  readonly #last = new LastStandbys();
   readonly #routes: ProxyRoutes;
   readonly #haproxy: Haproxy;
   /** Null for a proxy that serves only the pooled address. */
@@ -44,10 +45,10 @@ export class ProxyController {
   #refusal: string | undefined;
 
   constructor(options: ProxyOptions) {
-    const { directory, log } = options;
+    const { directory, log, lost } = options;
     this.#options = options;
     this.#routes = new ProxyRoutes(options.nodes);
-    this.#haproxy = new Haproxy(directory, log);
+    this.#haproxy = new Haproxy(directory, log, lost.isGone);
     this.#settings = readProxySettings(directory);
   }
 
@@ -149,17 +150,29 @@ export class ProxyController {
   }
 
   #goal(settings: ProxySettings): HaproxyGoal {
-    const { table, nodes, isRevoked } = this.#options;
+    const { table, isRevoked } = this.#options;
     if (isRevoked()) return { held: [], routing: closedRouting, refuses: false };
     const now = performance.now();
-    this.#routes.follow(table.best(now));
-    const lost = this.#routes.servers.flatMap((server) => {
-      const ip = nodes.of(server)?.ip;
-      return ip !== undefined && this.#lost.poll(ip, server.port, now) ? server.name : [];
-    });
-    const readable = table.readable(now).filter((name) => !lost.includes(name));
-    const goal = this.#routes.goal(settings, table.goal(now), readable, lost);
+    const route = table.best(now);
+    this.#routes.follow(route);
+    const ofPrimary = table.goal(now);
+    const lost = this.#lostServers(ofPrimary.refusal !== undefined, now);
+    const reachable = (names: readonly string[]) => names.filter((name) => !lost.includes(name));
+    const last = this.#last.choose(table.nodes(now), route?.fromHolder === true && route.status === "open", now);
+    const goal = this.#routes.goal(settings, ofPrimary, reachable(table.readable(now)), lost, reachable(last));
     return { ...goal, stale: [...new Set([...this.#staleStandbys(now), ...lost])] };
+  }
+
+  /** While the cluster works, an agent that is heard reports its own server's silence, and spares a long transaction. */
+  #lostServers(refuses: boolean, now: number): string[] {
+    const { table, nodes, lost } = this.#options;
+    const heard = table.nodes(now).map(({ name }) => name);
+    return this.#routes.servers.flatMap((server) => {
+      const ip = nodes.of(server)?.ip;
+      const contact = ip === undefined ? undefined : lost.poll(ip, server.port, now);
+      const hangs = contact === "silent" && (refuses || !heard.includes(server.name));
+      return contact === "lost" || hangs ? server.name : [];
+    });
   }
 
   #staleStandbys(now: number): string[] {

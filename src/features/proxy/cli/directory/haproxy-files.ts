@@ -44,6 +44,8 @@ export const closedRouting: Routing = {
 
 /** These get the new sessions of a listener without targets. No node has such a name. */
 export const waitingServers = ["WAITING", "WAITING_2"];
+/** Receives their attempts, and has a table of the clients that have left. */
+export const waitingFrontend = "waiting";
 /** While it is enabled, it gets those sessions instead. */
 export const refusingServer = "NO_PRIMARY";
 /** Carries the attempts of the primary address's waiting sessions. When its sessions end, those try again at once. */
@@ -54,6 +56,10 @@ export const cancelBackend = (listener: Listener) => `${listener}-cancel`;
 const waitLimitMs = 600_000;
 const maxSessions = 8000;
 export const connectAttemptMs = 500;
+/** How long HAProxy trusts the primary address's target after the controller has confirmed it. */
+export const confirmedForMs = 3000;
+/** The time that the controller then gets to name another. */
+const doubtMs = 1000;
 const refusalCheck = `check inter ${connectAttemptMs}ms rise 1 fall 1 observe layer4 error-limit 1 on-error mark-down`;
 
 export function haproxyPaths(directory: string) {
@@ -124,10 +130,10 @@ export function digest(text: string): Buffer {
 const outcomes = [
   [":RULES/", "refused by the access rules; see pg_replica doctor"],
   [`:${refusingServer}/0$`, "refused because no primary is available"],
+  [`:${waitingServers[0]}`, "dropped while it waited for a primary"],
   ["/0$", "admitted"],
   ["-cancel:", "dropped because its cancel request could not be delivered"],
   [`:${refusingServer}/`, "dropped because no primary is available and the controller does not answer"],
-  [`:${waitingServers[0]}`, "dropped while it waited for a primary"],
   [":", "dropped before a node accepted it"],
 ];
 
@@ -143,7 +149,7 @@ function configText(directory: string, settings: ProxySettings, revision: string
   const refusing = `server ${refusingServer} unix@${paths.refusal} id 1000100 disabled ${refusalCheck}`;
   // A TLS 1.3 handshake would begin by generating a key.
   const waiting = (path: string, at: number) =>
-    `server ${waitingServers[at]} unix@${path} id ${1000101 + at} ssl verify none force-tlsv12`;
+    `server ${waitingServers[at]} unix@${path} id ${1000101 + at} ssl verify none force-tlsv12 sni var(sess.client),concat(:,sess.port)`;
   const ownServers = {
     primary: [
       "# A session gets the server with the lowest ID, except the one that has just failed it. The nodes have the lowest.",
@@ -167,16 +173,18 @@ function configText(directory: string, settings: ProxySettings, revision: string
       "# PostgreSQL sees only this proxy's address and port. The line is written when the connection is made.",
       `log-format '${logFormat}'`,
       "tcp-request session set-var(sess.client) src",
+      "tcp-request session set-var(sess.port) src_port",
       ...balance,
       ...more,
       `acl admitted var(sess.client),map_ip(${paths.clients(listener)}) -m str admitted`,
       "tcp-request content set-var(txn.node) str(RULES) unless admitted",
       "tcp-request content reject unless admitted",
+      `tcp-request inspect-delay ${doubtMs}ms`,
+      ...(listener === "primary" ? ["tcp-request content accept if { var(sess.in_doubt) -m found } WAIT_END"] : []),
       "# A cancel request has this code in place of the protocol version. A client sends its first packet at once.",
-      `tcp-request inspect-delay ${connectAttemptMs}ms`,
       "tcp-request content accept if { req.len ge 8 }",
       `use_backend ${cancelBackend(listener)} if { req.payload(4,4) -m bin 04d2162e }`,
-      "# Clients that have given up would otherwise pile up, and all reach the next primary.",
+      "# Ends the sessions of clients that have given up, if HAProxy notices them before the controller does.",
       "option abortonclose",
       ...ownServers[listener],
     ].join("\n    ") +
@@ -213,7 +221,19 @@ defaults
     option tcpka
 ${["cli", "srv"].map((side) => `    ${side}tcpka-idle ${tcp.idleSeconds}s\n    ${side}tcpka-intvl ${tcp.intervalSeconds}s\n    ${side}tcpka-cnt ${tcp.count}`).join("\n")}
 
-${section("primary", settings.primaryPort, ["balance first"], [])}
+${section(
+  "primary",
+  settings.primaryPort,
+  ["balance first"],
+  [
+    "# If HAProxy was frozen, its target may be a standby by now. The first sessions afterwards give the controller time to say so.",
+    "# That happens only once, so a controller that has died does not slow every session down.",
+    "acl unconfirmed date(0,ms),sub(proc.confirmed_until) gt 0",
+    "tcp-request session set-var(proc.doubted_at) date(0,ms) if unconfirmed",
+    "tcp-request session unset-var(proc.confirmed_until) if unconfirmed",
+    `tcp-request session set-var(sess.in_doubt) bool(true) if { date(0,ms),sub(proc.doubted_at) 0:${doubtMs} }`,
+  ],
+)}
 
 ${section(
   "read",
@@ -243,11 +263,19 @@ listen relay
 
 # This never answers the TLS handshake, so the attempt times out, and the session tries again until there is a target.
 # Leaving sessions in the listen queue would be simpler, but "set maxconn frontend" then hangs HAProxy 2.6.
-frontend waiting
+frontend ${waitingFrontend}
     bind unix@${paths.waiting} mode 600
     no log
     tcp-request inspect-delay ${2 * connectAttemptMs}ms
+    # The controller enters the clients that have given up. Their handshakes do get an answer, and their sessions then end.
+    stick-table type string len 64 size ${maxSessions} expire ${2 * connectAttemptMs}ms store gpt0
+    tcp-request content accept if { req.ssl_sni,in_table(${waitingFrontend}) }
     tcp-request content reject if WAIT_END
+    default_backend departed
+
+backend departed
+    retries 0
+    server controller unix@${paths.refusal}
 `;
 }
 

@@ -4,6 +4,7 @@ import { text } from "node:stream/consumers";
 import { bracketed } from "../../../../control/diagnosis/view.js";
 import type { AdmissionVerdict } from "../../state/admission.js";
 import {
+  confirmedForMs,
   digest,
   haproxyPaths,
   type Listener,
@@ -11,6 +12,7 @@ import {
   type Routing,
   refusingServer,
   relayServer,
+  waitingFrontend,
   waitingServers,
 } from "../directory/haproxy-files.js";
 
@@ -20,6 +22,21 @@ const commandsAtOnce = 50;
 /** How "show sess" marks a session whose connection to the server is established. */
 const establishedBackend = " scb=[8,";
 const ownServers = [refusingServer, ...waitingServers];
+
+/** A line of "show sess". */
+interface Session {
+  readonly id: string;
+  readonly backend: string;
+  readonly server: string;
+  readonly isWaiting: boolean;
+  readonly isEstablished: boolean;
+}
+
+interface LoadedServer {
+  readonly id: number;
+  readonly ip: string;
+  readonly port: number;
+}
 
 export class HaproxyConsole {
   readonly #paths: ReturnType<typeof haproxyPaths>;
@@ -62,6 +79,11 @@ export class HaproxyConsole {
     await this.#run(others.map((name) => `set weight ${backend}/${name} 0`));
   }
 
+  /** Tells HAProxy that its targets are current. The time is in the command, which a frozen HAProxy may read much later. */
+  async confirmTargets(): Promise<void> {
+    await this.#run([`experimental-mode on;set var proc.confirmed_until int(${Date.now() + confirmedForMs})`]);
+  }
+
   /** Makes the primary address's waiting sessions try again now. Otherwise they do so when their attempts time out. */
   async wakeWaitingSessions(): Promise<void> {
     // The configuration of 0.9.0 lacks this server, and HAProxy answers with an error.
@@ -76,15 +98,14 @@ export class HaproxyConsole {
   }
 
   async hasWaitingSessions(): Promise<boolean> {
-    const sessions = await ask(this.#paths.worker, "show sess");
-    return listeners.some((listener) => sessionsElsewhere(sessions, listener, []).some(({ isWaiting }) => isWaiting));
+    return parseSessions(await ask(this.#paths.worker, "show sess")).some(({ isWaiting }) => isWaiting);
   }
 
   /** True if the listener has had servers besides `kept`, and no client is still connecting to one of those. */
   async isReadyToClose(listener: Listener, kept: readonly string[]): Promise<boolean> {
-    if ([...(await this.#servers(listener)).keys()].every((name) => kept.includes(name))) return false;
-    const sessions = await ask(this.#paths.worker, "show sess");
-    return sessionsElsewhere(sessions, listener, [...kept, ...ownServers]).every(({ isEstablished }) => isEstablished);
+    if ([...(await this.servers(listener)).keys()].every((name) => kept.includes(name))) return false;
+    const sessions = parseSessions(await ask(this.#paths.worker, "show sess"));
+    return sessions.filter(isElsewhere(listener, [...kept, ...ownServers])).every(({ isEstablished }) => isEstablished);
   }
 
   /**
@@ -93,19 +114,50 @@ export class HaproxyConsole {
    * may return as a standby.
    */
   async closeSessions(listener: Listener, kept: readonly string[], endsWaiting: boolean): Promise<boolean> {
-    const others = [...(await this.#servers(listener)).keys()].filter((name) => !kept.includes(name));
+    const others = [...(await this.servers(listener)).keys()].filter((name) => !kept.includes(name));
     await this.#run(others.map((name) => `shutdown sessions server ${listener}/${name}`));
-    const [, former = ""] = (await ask(this.#paths.master, "show proc")).split("# old workers");
+    const isObsolete = isElsewhere(listener, [...kept, refusingServer]);
     let hadSessions = false;
-    for (const [, pid] of former.matchAll(/^(\d+) +worker/gm)) {
-      // A former worker refuses commands that name a server.
-      const sessions = await ask(this.#paths.master, `@!${pid} show sess`);
-      for (const { id, isWaiting } of sessionsElsewhere(sessions, listener, [...kept, refusingServer])) {
+    // A former worker refuses commands that name a server.
+    for (const worker of await this.#formerWorkers())
+      for (const { id, isWaiting } of parseSessions(await worker("show sess")).filter(isObsolete)) {
         hadSessions = true;
-        if (endsWaiting || !isWaiting) await ask(this.#paths.master, `@!${pid} shutdown session ${id}`);
+        if (endsWaiting || !isWaiting) await worker(`shutdown session ${id}`);
       }
-    }
     return hadSessions;
+  }
+
+  /** Spares the sessions that are still connecting, which would hang. Returns true if any worker had one to end. */
+  async endEstablishedSessions(listener: Listener, name: string): Promise<boolean> {
+    let hadSessions = false;
+    for (const worker of [(command: string) => ask(this.#paths.worker, command), ...(await this.#formerWorkers())])
+      for (const { id, backend, server, isEstablished } of parseSessions(await worker("show sess"))) {
+        if (backend !== listener || server !== name || !isEstablished) continue;
+        hadSessions = true;
+        await worker(`shutdown session ${id}`);
+      }
+    return hadSessions;
+  }
+
+  /** Much cheaper than `hasWaitingSessions`, but misses a session between two attempts. */
+  async hasWaitingAttempts(): Promise<boolean> {
+    return /^[^,]+,FRONTEND,[^,]*,[^,]*,[1-9]/m.test(
+      await ask(this.#paths.worker, `show stat ${waitingFrontend} 1 -1`),
+    );
+  }
+
+  /**
+   * Lets the next attempts of these waiting clients succeed, so that their sessions end. "shutdown session" has no effect on a
+   * session whose client has closed. Fails while HAProxy has the configuration of 0.10.0.
+   * @param clients as "IP:PORT"
+   */
+  async dismiss(clients: readonly string[]): Promise<void> {
+    await this.#run(clients.map((client) => `set table ${waitingFrontend} key ${client} data.gpt0 1`));
+  }
+
+  /** The nodes that have been targets of this listener in the current worker, by name. */
+  async servers(listener: Listener): Promise<Map<string, LoadedServer>> {
+    return nodeServers(await this.#state(listener));
   }
 
   /** The master executes the installed program again. Before 2.7, it drops this connection without an answer. */
@@ -113,8 +165,11 @@ export class HaproxyConsole {
     await ask(this.#paths.master, "reload").catch(() => undefined);
   }
 
-  async #servers(listener: Listener): Promise<Map<string, number>> {
-    return nodeServers(await this.#state(listener));
+  /** Returns a function for each, which sends it a command. */
+  async #formerWorkers(): Promise<Array<(command: string) => Promise<string>>> {
+    const [, former = ""] = (await ask(this.#paths.master, "show proc")).split("# old workers");
+    const pids = [...former.matchAll(/^(\d+) +worker/gm)].map(([, pid]) => pid);
+    return pids.map((pid) => (command) => ask(this.#paths.master, `@!${pid} ${command}`));
   }
 
   #state(backend: string): Promise<string> {
@@ -130,28 +185,39 @@ export class HaproxyConsole {
   }
 }
 
-/** Picks from the output of "show servers state" the IDs of the nodes' servers, by name. */
-function nodeServers(output: string): Map<string, number> {
-  const rows = [...output.matchAll(/^\d+ \S+ (\d+) (\S+)/gm)].filter(([, , name = ""]) => !ownServers.includes(name));
-  return new Map(rows.map(([, id, name = ""]) => [name, Number(id)]));
+/** Picks the nodes' servers from the output of "show servers state", by name. */
+function nodeServers(output: string): Map<string, LoadedServer> {
+  const rows = [...output.matchAll(/^\d+ \S+ (\d+) (\S+) (\S+)(?: \S+){13} (\d+)/gm)];
+  return new Map(
+    rows
+      .filter(([, , name = ""]) => !ownServers.includes(name))
+      .map(([, id, name = "", ip = "", port]) => [name, { id: Number(id), ip, port: Number(port) }]),
+  );
 }
 
-/** Picks from the output of "show sess" the listener's sessions on all servers but `kept`. */
-function sessionsElsewhere(output: string, listener: Listener, kept: readonly string[]) {
-  return [...output.matchAll(/^(0x\w+): .* be=(\S+) srv=(\S+)(.*)/gm)]
-    .filter(([, , backend, server = ""]) => backend === listener && !kept.includes(server))
-    .map(([, id, , server = "", details = ""]) => ({
+function parseSessions(output: string): Session[] {
+  return [...output.matchAll(/^(0x\w+): .* be=(\S+) srv=(\S+)(.*)/gm)].map(
+    ([, id = "", backend = "", server = "", details = ""]) => ({
       id,
+      backend,
+      server,
       isWaiting: waitingServers.includes(server),
       isEstablished: details.includes(establishedBackend),
-    }));
+    }),
+  );
+}
+
+/** Matches the listener's sessions on all servers but `kept`. */
+function isElsewhere(listener: Listener, kept: readonly string[]): (session: Session) => boolean {
+  return ({ backend, server }) => backend === listener && !kept.includes(server);
 }
 
 /** A server's ID decides which clients it gets, so it must be the same in every worker. */
-function newId(name: string, loaded: ReadonlyMap<string, number>): number {
+function newId(name: string, loaded: ReadonlyMap<string, LoadedServer>): number {
   // HAProxy multiplies the ID by 4096, and keeps 32 bits of that.
   let id = 2 + (digest(name).readUInt32BE() % 1_000_000);
-  while ([...loaded.values()].includes(id)) id++;
+  const taken = [...loaded.values()].map((server) => server.id);
+  while (taken.includes(id)) id++;
   return id;
 }
 

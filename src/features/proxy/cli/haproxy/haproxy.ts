@@ -11,9 +11,11 @@ import {
   saveVerdicts,
 } from "../directory/haproxy-files.js";
 import { readPendingChanges } from "../directory/pending-changes.js";
-import { tryConnect } from "../nodes/lost-servers.js";
+import { readProxySettings } from "../directory/settings.js";
+import { type IsGone, tryConnect } from "../nodes/lost-servers.js";
 import { runsReplacedProgram } from "../processes/replaced.js";
 import { HaproxyConsole } from "./console.js";
+import { departedClients } from "./departed-clients.js";
 
 export interface HaproxyGoal {
   /** The listeners whose new sessions must wait. */
@@ -41,6 +43,7 @@ export class Haproxy {
   readonly #directory: string;
   readonly #console: HaproxyConsole;
   readonly #log: (text: string) => void;
+  readonly #isGone: IsGone;
   /** The worker and the goal of the last complete pass. */
   #applied = { pid: 0, goal: "", atMs: 0 };
   /** What this worker has been sent on each subject, as JSON. */
@@ -50,11 +53,14 @@ export class Haproxy {
   /** When each listener's obsolete sessions end. Only a further change of its own targets postpones that. */
   readonly #closing = new Map<Listener, { readonly targets: string; readonly atMs: number }>();
   #reloadAfterMs = 0;
+  #endLostAtMs = 0;
+  #dismissAtMs = 0;
 
-  constructor(directory: string, log: (text: string) => void) {
+  constructor(directory: string, log: (text: string) => void, isGone: IsGone) {
     this.#directory = directory;
     this.#console = new HaproxyConsole(directory);
     this.#log = log;
+    this.#isGone = isGone;
   }
 
   /** Calls must not overlap. */
@@ -68,6 +74,32 @@ export class Haproxy {
         routing === null ? this.#passWithoutRouting(goal, wanted) : this.#pass({ ...goal, routing }, wanted);
     // A failure stands until a later pass succeeds.
     await this.#lastPass;
+    // The next pass reports an HAProxy that has stopped answering.
+    if (performance.now() >= this.#dismissAtMs) this.#dismissDepartedClients().catch(() => {});
+    if (goal.refuses && performance.now() >= this.#endLostAtMs) await this.#endSessionsOnLostServers();
+  }
+
+  /** HAProxy supplies the addresses, because a controller that has started during the outage may know no primary. */
+  async #endSessionsOnLostServers(): Promise<void> {
+    this.#endLostAtMs = performance.now() + verifyMs;
+    for (const listener of listeners)
+      for (const [name, { ip, port }] of await this.#console.servers(listener)) {
+        if (!this.#isGone(ip, port)) continue;
+        if (await this.#console.endEstablishedSessions(listener, name))
+          this.#log(`ended the ${listener} sessions on node ${name}, because it does not answer`);
+      }
+  }
+
+  /** Runs beside the passes, so that it never delays a change of the primary. */
+  async #dismissDepartedClients(): Promise<void> {
+    this.#dismissAtMs = Number.POSITIVE_INFINITY;
+    try {
+      const settings = (await this.#console.hasWaitingAttempts()) ? readProxySettings(this.#directory) : null;
+      if (settings !== null)
+        await this.#console.dismiss(await departedClients([settings.primaryPort, settings.readPort]));
+    } finally {
+      this.#dismissAtMs = performance.now() + verifyMs;
+    }
   }
 
   async #passWithoutRouting({ held, refuses }: HaproxyGoal, wanted: string): Promise<void> {
@@ -87,6 +119,7 @@ export class Haproxy {
       if (worker.pid !== this.#applied.pid || wanted !== this.#applied.goal) await this.#apply(goal, worker.pid);
       this.#applied = { pid: worker.pid, goal: wanted, atMs: performance.now() };
       await this.#closeObsoleteSessions(goal);
+      await this.#console.confirmTargets();
     } finally {
       // This comes last, so that a full or slow disk does not keep clients from a new primary.
       saveVerdicts(this.#directory, goal.routing.verdicts);

@@ -37,6 +37,7 @@ export class ProxyRoutes {
 
   /** @param route the best one */
   follow(route: Pick<Route, "status" | "primary" | "servers"> | undefined): void {
+    if (route !== undefined && this.#primary === null) this.#servers = route.servers;
     // During a hold, the node that a route names may not have been promoted yet.
     if (route === undefined || route.status === "hold" || route.primary === null) return;
     const { primary, servers } = route;
@@ -79,29 +80,38 @@ export class ProxyRoutes {
     return this.#pooledRules && [...chosen.map(anyClient), ...this.#pooledRules];
   }
 
-  /** @param readable the standbys that keep up @param lost the nodes that this host cannot reach */
+  /**
+   * @param readable the standbys that keep up
+   * @param lost the nodes that this host cannot reach
+   * @param last the standbys that serve reads if neither one of those nor the last primary can
+   */
   goal(
     settings: ProxySettings,
     { paused, isHoldOver, refusal }: Pick<PoolerGoal, "paused" | "isHoldOver" | "refusal">,
     readable: readonly string[],
     lost: readonly string[] = [],
+    last: readonly string[] = [],
   ): HaproxyGoal {
     const primary = this.#primary;
-    const standbys = this.#servers.filter(
-      (server) => this.#addresses.of(server) && readable.includes(server.name) && server.name !== primary?.name,
-    );
-    const readsWait = standbys.length === 0 && (!isHoldOver || lost.includes(primary?.name ?? ""));
     const refuses = refusal !== undefined;
+    const lacksPrimary = primary === null ? refuses : lost.includes(primary.name);
+    const standbysAmong = (names: readonly string[]) =>
+      this.#servers.filter((one) => this.#addresses.of(one) && names.includes(one.name) && one.name !== primary?.name);
+    const current = standbysAmong(readable);
+    const standbys = current.length === 0 && paused && lacksPrimary ? standbysAmong(last) : current;
+    const readsWait = standbys.length === 0 && (!isHoldOver || lacksPrimary);
     const held = paused ? listeners.filter((listener) => listener === "primary" || readsWait) : [];
-    if (primary === null || this.#addresses.of(primary) === undefined) return { held, routing: null, refuses };
-    const readers = standbys.length > 0 ? standbys : [primary];
+    const writers = primary !== null && this.#addresses.of(primary) !== undefined ? [primary] : [];
+    // A routing ends the sessions on all other primaries, so one without a primary has to wait for the refusals.
+    if (writers.length === 0 && !(refuses && standbys.length > 0)) return { held, routing: null, refuses };
+    const readers = standbys.length > 0 ? standbys : writers;
     const routing: Routing = {
       servers: this.#servers
         .map((server) => ({ name: server.name, ip: this.#addresses.of(server)?.ip ?? null, port: server.port }))
         .sort((a, b) => (a.name < b.name ? -1 : 1)),
-      targets: { primary: [primary.name], read: readers.map(({ name }) => name).sort() },
+      targets: { primary: writers.map(({ name }) => name), read: readers.map(({ name }) => name).sort() },
       verdicts: {
-        primary: this.#decide("primary", [primary], settings),
+        primary: this.#decide("primary", writers, settings),
         read: this.#decide("read", readers, settings),
       },
     };

@@ -53,6 +53,7 @@ const routeSchema = v.object({
     v.object({
       name: v.string(),
       isReadable: v.boolean(),
+      wasKeepingUp: v.optional(v.literal(true)),
       lagging: v.optional(v.object({ busy: v.array(v.string()), others: v.array(v.string()) })),
       rules: v.optional(v.array(ruleSchema)),
     }),

@@ -147,6 +147,14 @@ export class AdminConsole {
     return (await this.#query("SHOW SERVERS")).rows;
   }
 
+  /** The addresses of the servers on which clients have transactions or sessions. */
+  async busyServers(): Promise<Array<{ readonly ip: string; readonly port: number }>> {
+    const { rows } = await this.#query("SHOW SERVERS");
+    return rows.flatMap(({ state, addr, port }) =>
+      state === "active" && addr !== "unix" ? { ip: addr, port: Number(port) } : [],
+    );
+  }
+
   /** The databases that lead to this server under their own names. local.ini may define others. */
   async databasesAt({ host, port }: { readonly host: string; readonly port: number }): Promise<Database[]> {
     const { rows } = await this.#query("SHOW DATABASES");

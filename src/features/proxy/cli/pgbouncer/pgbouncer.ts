@@ -14,6 +14,7 @@ import {
 } from "../directory/files.js";
 import { poolerHba } from "../directory/hba.js";
 import { Renewals } from "../directory/renewals.js";
+import type { IsGone } from "../nodes/lost-servers.js";
 import { Pinger } from "../nodes/ping.js";
 import { Watchdog } from "../processes/watchdog.js";
 import { AdminConsole, type Pool, serverCount } from "./console.js";
@@ -32,6 +33,7 @@ export class Pooler {
   readonly #paths: ReturnType<typeof poolerPaths>;
   readonly #refusalIni: string;
   readonly #log: (text: string) => void;
+  readonly #isGone: IsGone;
   /** `pausing`: the pools cannot grow, and the pause is postponed until their logins have finished. */
   #state: "unknown" | "serving" | "pausing" | "paused" = "unknown";
   #pausedAtMs = 0;
@@ -52,7 +54,8 @@ export class Pooler {
   /** Null while an agent tells the state of the target. */
   #pinger: Pinger | null = null;
 
-  constructor(directory: string, port: number, log: (text: string) => void) {
+  constructor(directory: string, port: number, log: (text: string) => void, isGone: IsGone = () => false) {
+    this.#isGone = isGone;
     this.#paths = poolerPaths(directory);
     this.#refusalIni = refusalIni(directory);
     this.#console = new AdminConsole(directory, port);
@@ -130,6 +133,8 @@ export class Pooler {
     const refuses = goal.refusal !== undefined && (goal.paused || isDown);
     if (refuses && writeIfChanged(this.#paths.primary, this.#refusalIni)) this.#mustReload = true;
     this.#hasRefused ||= refuses;
+    const givesUp = refuses && (await this.#isBusyOnLostServer());
+    this.#mustReload ||= givesUp;
     const paused = (goal.paused || isDown) && !refuses;
     if (!this.#console.isConnected || (this.#state !== "serving" && !this.#watchdog.isArmed)) this.#state = "unknown";
     if (this.#state === "pausing" && !paused && !hasMoved) {
@@ -165,7 +170,7 @@ export class Pooler {
     }
     if (paused) return (await this.#console.isDrained()) ? "drained" : "serving";
     // After a restart or a reload, PgBouncer may already have busy connections to the new primary, and cannot spare them.
-    if (this.#mustLetGo && this.#primary !== null && !(await this.#console.isPointedAt(this.#primary))) {
+    if (givesUp || (this.#mustLetGo && this.#primary !== null && !(await this.#console.isPointedAt(this.#primary)))) {
       // A dead or frozen host never closes these connections, and they count against the size of their pools.
       const count = await this.#console.closeBusyServers(this.#pausedAtMs);
       if (count > 0)
@@ -202,6 +207,12 @@ export class Pooler {
       this.pools.find(serverCount) ?? this.pools[0],
     );
     return result === "down" || (result === "silent" && refusal !== undefined);
+  }
+
+  /** The clients of such connections would hang, and so would those that wait for a place in their pools. */
+  async #isBusyOnLostServer(): Promise<boolean> {
+    const servers = this.#console.isConnected ? await this.#console.busyServers() : [];
+    return servers.some(({ ip, port }) => this.#isGone(ip, port));
   }
 
   /** Returns false while a server login is running. */
