@@ -207,6 +207,10 @@ global
     mworker-max-reloads 1000000
     # Another HAProxy on the same port would otherwise get half of the clients.
     noreuseport
+.if version_atleast(3.5-dev0)
+    # By default, these versions move to an empty root directory, from which they cannot reach the sockets below.
+    chroot /
+.endif
 
 defaults
     mode tcp
