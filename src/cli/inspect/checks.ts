@@ -92,7 +92,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   node: ["operating/troubleshooting.md#a-node-does-not-start", "The node is up, and streams if it is a standby."],
   operation: ["operating/operations.md#failures", "The newest operation has not failed or stopped advancing."],
   pooler: [
-    "setup/proxies.md#checks",
+    "reference/proxy-failures.md#checks",
     "Each proxy follows the cluster, accepts and makes new connections, and locks no client out. It looks passwords up in the database, instead of keeping copies that can become outdated.",
   ],
   pools: ["setup/planning.md#sizing", "The proxies' pools cannot together take all of `max_connections`."],

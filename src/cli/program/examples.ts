@@ -84,10 +84,7 @@ const core: Examples = {
     "operating/troubleshooting.md#the-majority-is-permanently-lost",
     "pg_replica force-quorum -D /srv/pgdata --dry-run",
   ],
-  haproxy: [
-    "setup/proxies.md#standalone-haproxy",
-    "pg_replica haproxy > /etc/haproxy/haproxy.cfg && systemctl reload haproxy",
-  ],
+  haproxy: ["reference/haproxy.md", "pg_replica haproxy > /etc/haproxy/haproxy.cfg && systemctl reload haproxy"],
   demo: ["quickstart.md#the-demo", "pg_replica demo --failover"],
   report: [
     "operating/troubleshooting.md#asking-for-help",

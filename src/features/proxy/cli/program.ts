@@ -24,7 +24,7 @@ export const cli: CliPart = {
   examples: {
     "proxy setup": ["setup/proxies.md#on-an-applications-host", "pg_replica proxy setup"],
     "proxy token": ["setup/proxies.md#on-an-applications-host", "pg_replica proxy token --user app"],
-    "proxy revoke": ["setup/proxies.md#the-proxys-credentials", "pg_replica proxy revoke ID"],
+    "proxy revoke": ["setup/proxies.md#revoking-a-key", "pg_replica proxy revoke ID"],
     "proxy follow": ["setup/proxies.md#services", `pg_replica proxy follow --directory ${proxyDirectory}`],
   },
   setupOptions(setup) {
