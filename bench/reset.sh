@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What the reset of session state costs on the pooled address, beside the same proxy without it.
+# What the guard and reset of sessions cost on the pooled address, beside the same proxy without them.
 #   bench/reset.sh [--json] [--pairs N] [--pgbouncer PROGRAM]
 # Prepared statements are measured only with PgBouncer 1.21 or later.
 # Exit code 0: measured; 2: could not measure.

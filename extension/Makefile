@@ -10,6 +10,7 @@ SOURCES = \
 	$(addprefix base/,settings lease json_writer lapse_stats fault_points) \
 	$(addprefix fence/,fence_state own_logins quorum lapse stall dependents termination arrivals worker_wait member_names snapshot_guard \
 		repair sessions role_guard marker_parking marker_guard lost_commits fence fence_functions answers sync_wait) \
+	$(addprefix pooled/,kept_settings leftovers pooled_plans failed_copy pooled_session) \
 	$(addprefix config/,config_files socket_path sync_list pooler_lookup guc) \
 	$(addprefix wal/,slot_lookup walsenders wal_check send_guard archive_guard successors resume_check stream_wait feedback \
 		catalog_horizon slot_copies redo leftover_files database_copies) \

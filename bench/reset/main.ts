@@ -1,4 +1,4 @@
-/** `bench/reset.sh`: compares two proxies of one node, which differ only in `server_reset_query_always`. */
+/** `bench/reset.sh`: compares two proxies of one node, one of which neither guards nor resets its sessions. */
 import { appendFileSync } from "node:fs";
 import { parseArgs } from "node:util";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
@@ -15,6 +15,8 @@ import { showTable } from "../lib/show-table.js";
 import { percentile } from "../lib/statistics.js";
 import { compareInTurns } from "../routes/throughput.js";
 
+/** A role in session mode keeps the controller from marking any session as pooled. */
+const unguarded = "server_reset_query_always = 0\n[users]\nnobody = pool_mode=session\n";
 const fourClients = ["-c", "4", "-j", "4"];
 const workloads = {
   reads: ["-S", "-M", "extended", ...fourClients],
@@ -29,15 +31,14 @@ async function measure(directory: string, bindir: string, program: string, pairs
   const start = async (settings: string) => {
     const pooler = await TestPooler.startProgram(cluster, program);
     poolers.push(pooler);
-    await pooler.stop();
     appendFileSync(poolerPaths(pooler.directory).local, settings);
-    await pooler.ensureRunning();
+    await pooler.restartPgbouncer();
     return { url: `postgresql://${cluster.user}@127.0.0.1:${pooler.port}/postgres`, password: cluster.password };
   };
   try {
     await cluster.start();
     await Pgbench.initialize(bindir, serverConfig(cluster, await cluster.waitForPrimary(["a"])), 4);
-    const logins = [await start(""), await start("server_reset_query_always = 0\n")] as const;
+    const logins = [await start(""), await start(unguarded)] as const;
     const ratios: Record<string, number[]> = {};
     for (const [name, workload] of Object.entries(workloads))
       if (tracksStatements || !workload.includes("prepared"))
@@ -56,7 +57,7 @@ runBenchmark("reset", async () => {
   const pairs = wholeNumber("--pairs", values.pairs ?? "9");
   const ratios = await inDirectory(false, (directory) => measure(directory, bindir, program, pairs));
   const lines = Object.entries(ratios).map(([name, list]) => [name, percentile(list, 50).toFixed(2)]);
-  showTable([["Workload", "Throughput with the reset"], ...lines]);
+  showTable([["Workload", "Throughput, relative to plain PgBouncer"], ...lines]);
   if (values.json)
     console.log(JSON.stringify({ ratios, pgbouncer: pgbouncerVersion(program), machine: machine(bindir) }));
   return 0;

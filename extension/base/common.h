@@ -43,6 +43,25 @@ pg_replica_flushed_lsn(void)
 #define UTILITY_ARGUMENTS statement, queryString, context, params, queryEnv, dest, completion
 #endif
 
+/* Returns a field of an ErrorResponse or NoticeResponse, or "". Each field is a type byte and a string. */
+static inline const char *
+pg_replica_error_field(const char *body, size_t length, char wanted)
+{
+	for (const char *field = body; field < body + length && *field != '\0'; field += strlen(field) + 1)
+		if (*field == wanted)
+			return field + 1;
+	return "";
+}
+
+/* True for PgBouncer's connect_query and server_reset_query (src/features/proxy/cli/directory/sessions.ts). */
+static inline bool
+pg_replica_is_pooler_query(const char *query)
+{
+	static const char prefix[] = "/* pg_replica: reset */";
+
+	return query != NULL && strncmp(query, prefix, strlen(prefix)) == 0;
+}
+
 /* memberName() in src/postgres/replication/slots.ts */
 #define PG_REPLICA_MEMBER_PREFIX "pg_replica_"
 

@@ -22,6 +22,7 @@
 #include "config/pooler_lookup.h"
 #include "config/sync_list.h"
 #include "fence/sync_wait.h"
+#include "pooled/pooled_session.h"
 
 char	   *pg_replica_node_id = NULL;
 char	   *pg_replica_peers = NULL;
@@ -815,6 +816,7 @@ pg_replica_define_settings(bool strict)
 	define_failover();
 	define_agent();
 	pg_replica_define_pooler_lookup();
+	pg_replica_define_pooled_session();
 #if PG_VERSION_NUM >= 150000
 	MarkGUCPrefixReserved("pg_replica");
 #else

@@ -18,14 +18,12 @@
 #include "replication/walsender.h"
 #include "tcop/tcopprot.h"
 
+#include "base/common.h"
 #include "fence/answers.h"
 #include "fence/dependents.h"
 #include "fence/fence.h"
 #include "fence/fence_state.h"
 #include "fence/lapse.h"
-
-/* Begins PgBouncer's server_reset_query (src/features/proxy/cli/directory/reset.ts). */
-#define RESET_PREFIX "/* pg_replica: reset */"
 
 static ClientAuthentication_hook_type previous_authentication = NULL;
 static const PQcommMethods *previous_methods = NULL;
@@ -34,22 +32,12 @@ static PQcommMethods methods;
 /* Whether a message was withheld. The connection is then shut down, and the backend is about to exit. */
 static bool is_closed = false;
 
-/* Returns a field of an ErrorResponse or NoticeResponse, or "". Each field is a type byte and a string. */
-static const char *
-error_field(const char *body, size_t length, char wanted)
-{
-	for (const char *field = body; field < body + length && *field != '\0'; field += strlen(field) + 1)
-		if (*field == wanted)
-			return field + 1;
-	return "";
-}
-
 /* True for an error or warning that says why a statement or session was stopped, which reveals no data. */
 static bool
 reports_interruption(const char *body, size_t length)
 {
-	const char *sqlstate = error_field(body, length, PG_DIAG_SQLSTATE);
-	const char *severity = error_field(body, length, PG_DIAG_SEVERITY_NONLOCALIZED);
+	const char *sqlstate = pg_replica_error_field(body, length, PG_DIAG_SQLSTATE);
+	const char *severity = pg_replica_error_field(body, length, PG_DIAG_SEVERITY_NONLOCALIZED);
 
 	/* Class 57 has cancels, timeouts and terminations. The fence rejects a write with 25006. */
 	return strncmp(sqlstate, "57", 2) == 0 || strcmp(sqlstate, "25006") == 0 ||
@@ -135,13 +123,13 @@ may_send(char type, const char *body, size_t length)
 }
 
 /*
- * True for an error in the query that clears a pooled session's state, as when its last client has left a short
- * statement_timeout behind. PgBouncer would ignore the error, and lend the session with that state to another client.
+ * True for an error in the query that marks a pooled session or clears its state, as when a short statement_timeout cancels it.
+ * PgBouncer would ignore the error, and lend the session with one client's state to another.
  */
 static bool
 reports_failed_reset(char type)
 {
-	return type == 'E' && debug_query_string != NULL && strncmp(debug_query_string, RESET_PREFIX, strlen(RESET_PREFIX)) == 0;
+	return type == 'E' && pg_replica_is_pooler_query(debug_query_string);
 }
 
 static int

@@ -362,6 +362,7 @@ append_server(StringInfo json)
 	json_append_text(json, "configFile", ConfigFileName);
 	json_append_text(json, "lastStop", last_stop);
 	json_append_flag(json, "wasShutDown", was_shut_down);
+	json_append_flag(json, "guardsPools", true);
 	json_open(json, "workers", '{');
 	json_append_text(json, "control", pg_replica_worker_socket(WORKER_CONTROL));
 	json_append_text(json, "sql", pg_replica_worker_socket(WORKER_SQL));

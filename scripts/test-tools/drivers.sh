@@ -17,7 +17,7 @@ esac
 
 plan_program javac default-jdk-headless
 plan_program go golang-go
-plan_debian_packages libpostgresql-jdbc-java ruby ruby-activerecord ruby-pg \
+plan_debian_packages libpostgresql-jdbc-java libhikaricp-java ruby ruby-activerecord ruby-pg \
   golang-github-lib-pq-dev golang-github-jackc-pgx-v4-dev \
   python3-{asyncpg,dj-database-url,django,psycopg,psycopg2,sqlalchemy}
 need_node >&2

@@ -9,11 +9,13 @@ export function javaWriter(): [program: string, ...args: string[]] {
   return [...javaCommand(), source];
 }
 
-/** Runs the source file that follows it, with the driver. */
+const hikari = ["HikariCP", "slf4j-api", "slf4j-nop"].map((name) => `/usr/share/java/${name}.jar`);
+
+/** Runs the source file that follows it, with the driver and HikariCP. */
 export function javaCommand(): [program: string, ...args: string[]] {
   const jar = process.env.JDBC_JAR ?? "/usr/share/java/postgresql.jar";
   assert(existsSync(jar), "install libpostgresql-jdbc-java and default-jdk-headless, or set JDBC_JAR");
-  return ["java", "-XX:TieredStopAtLevel=1", "-cp", jar];
+  return ["java", "-XX:TieredStopAtLevel=1", "-cp", [jar, ...hikari].join(":")];
 }
 
 /** The least that the driver accepts. */

@@ -113,6 +113,16 @@ export class TestPooler {
     await waitFor("the pooler to serve the primary", isReady, 60_000);
   }
 
+  /** PgBouncer then tracks the parameters that the controller has found it capable of. */
+  async restartPgbouncer(): Promise<void> {
+    const isServing = () => waitFor("the controller to reach PgBouncer", () => /serving node/.test(this.log), 30_000);
+    await isServing();
+    await this.kill("pgbouncer");
+    this.log = "";
+    this.launch("pgbouncer");
+    await isServing();
+  }
+
   /** The port of the server that answers through the pooler. */
   serverPort(config = this.config): Promise<number> {
     return withClient(config, async (client) => (await client.query("SELECT inet_server_port() AS p")).rows[0].p);

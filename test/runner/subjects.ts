@@ -85,6 +85,7 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
     /^extension\/fence\//,
     "extension/fence extension/fence-table extension/fence-stress extension/lapse extension/reads extension/stall extension/sessions clients/snapshots failover/agent",
   ],
+  [/^extension\/pooled\//, "clients/pooled-sessions clients/examples clients/pooler"],
   [/^extension\//, "extension/supervisor extension/start extension/versions extension postgres"],
 
   // Features

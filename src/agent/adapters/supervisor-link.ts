@@ -89,6 +89,7 @@ export const configSchema = v.object({
     configFile: v.string(),
     lastStop: v.exactOptional(v.picklist(["shutdown", "crash", "recovery"])),
     wasShutDown: v.exactOptional(v.boolean()),
+    guardsPools: v.exactOptional(v.boolean()),
     workers: v.exactOptional(v.object({ control: v.string(), sql: v.string() })),
   }),
   markerKey: v.string(),

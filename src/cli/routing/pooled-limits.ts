@@ -1,4 +1,4 @@
-/** The notice that accompanies every pooled address. A transaction pool breaks these features without reporting an error. */
+/** The notice that accompanies every pooled address. */
 
 /**
  * @param version such as "1.18.0", or the output of `pgbouncer --version`; null if it is not known

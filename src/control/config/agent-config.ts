@@ -77,6 +77,8 @@ export interface AgentConfig extends HookCommands {
     readonly lastStop?: "shutdown" | "crash" | "recovery";
     /** True if the server's last run ended in a clean shutdown, also as a standby. Absent with the library of 0.10.0. */
     readonly wasShutDown?: boolean;
+    /** True if the library guards and resets pooled sessions. Absent with the library of 0.10.0. */
+    readonly guardsPools?: boolean;
     /** The socket names of the background workers; absent without a server. */
     readonly workers?: { readonly control: string; readonly sql: string };
   };

@@ -3,11 +3,19 @@ import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { type DriverName, driverNames } from "../../../src/cli/routing/uri-options.js";
 import { publicCaFile } from "../../../src/features/proxy/cli/directory/trust-files.js";
-import { exampleOf, goDrivers, runProgram, withPostgresJs3 } from "../../clients/examples.js";
+import {
+  type ExampleName,
+  exampleOf,
+  goDrivers,
+  type Program,
+  runProgram,
+  withPostgresJs3,
+} from "../../clients/examples.js";
 import { scramIterations } from "../../clients/jdbc.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
 import { pgReplica, psql } from "../../support/commands.js";
+import { debianProgram } from "../../support/debian-programs.js";
 
 const { scenario } = useCluster({ names: ["a", "b"], isSecure: true, failoverTimeoutMs: 10_000, scramIterations });
 
@@ -71,16 +79,71 @@ scenario("every driver verifies a proxy's primary and pooled addresses with the 
   }
 });
 
-scenario("lib/pq works in transaction mode with binary_parameters, and otherwise gets an error", async (cluster) => {
-  const proxies = await TestPooler.start(cluster);
-  try {
-    const uri = `postgresql://${cluster.user}@127.0.0.1:${proxies.port}/postgres?sslmode=require`;
-    await psql(cluster, cluster.connectionString(), "CREATE TABLE visits (page text)");
-    const run = (more: string) => runProgram(exampleOf("lib/pq"), { uri: uri + more, password: cluster.password });
-    await assert.rejects(run(""), /unnamed prepared statement does not exist/);
-    await run("&binary_parameters=yes");
-    assert.equal((await psql(cluster, cluster.connectionString(), "TABLE visits")).out, "home");
-  } finally {
-    await proxies.stop();
-  }
-});
+/** Programs that also read, with each framework's usual settings. Each prints the number of visits. */
+const frameworks = {
+  rails: extend("rails", "Visit.connection.reset!\n2.times { Visit.find_by(page: 'home') }\nputs Visit.count"),
+  django: extend(
+    "django",
+    'cursor = django.db.connection.cursor(); cursor.execute("SELECT count(*) FROM visits"); print(cursor.fetchone()[0])',
+  ),
+  jdbc: {
+    language: "java",
+    code: `var pool = new com.zaxxer.hikari.HikariDataSource();
+      pool.setJdbcUrl(System.getenv("DATABASE_URL"));
+      pool.setPassword(System.getenv("PGPASSWORD"));
+      pool.setTransactionIsolation(System.getenv("ISOLATION"));
+      try (pool; var db = pool.getConnection()) {
+        db.setAutoCommit(false);
+        db.createStatement().execute("INSERT INTO visits VALUES ('home')");
+        var rows = db.createStatement().executeQuery("SELECT count(*), current_setting('transaction_isolation') FROM visits");
+        rows.next();
+        System.out.println(rows.getString(1) + " " + rows.getString(2));
+        db.commit();
+      }`,
+  },
+} satisfies Partial<Record<DriverName, Program>>;
+
+function extend(driver: DriverName, more: string): Program {
+  const { language, code } = exampleOf(driver);
+  return { language, code: `${code}${more}\n` };
+}
+
+/** What the manual tells these drivers to add. Only lib/pq needs it with a PgBouncer that tracks prepared statements. */
+const withoutStatements: Partial<Record<ExampleName, string>> = {
+  jdbc: "&prepareThreshold=0",
+  rails: "&prepared_statements=false",
+  pgx: "&prefer_simple_protocol=true",
+  "lib/pq": "&binary_parameters=yes",
+};
+
+for (const isRecent of [false, true])
+  scenario(`every driver works in transaction mode with Debian ${isRecent ? 13 : 12}'s PgBouncer`, async (cluster) => {
+    const proxies = await TestPooler.startProgram(cluster, isRecent ? debianProgram("pgbouncer") : null);
+    try {
+      if (isRecent) await proxies.restartPgbouncer();
+      const sql = async (text: string) => (await psql(cluster, cluster.connectionString(), text)).out;
+      await sql("DROP TABLE IF EXISTS visits; CREATE TABLE visits (page text)");
+      const run = (driver: ExampleName, program: Program, env = {}, isAdapted = !isRecent || driver === "lib/pq") => {
+        const place = `127.0.0.1:${proxies.port}/postgres`;
+        const uri =
+          driver === "jdbc"
+            ? `jdbc:postgresql://${place}?sslmode=require&user=${cluster.user}`
+            : `postgresql://${cluster.user}@${place}?sslmode=${driver === "node-postgres" ? "no-verify" : "require"}`;
+        const more = isAdapted ? (withoutStatements[driver] ?? "") : "";
+        return runProgram(program, { uri: uri + more, password: cluster.password, env });
+      };
+      let count = 0;
+      for (const driver of [...driverNames, ...goDrivers]) {
+        const own = (frameworks as Partial<Record<ExampleName, Program>>)[driver];
+        const out = await run(driver, own ?? exampleOf(driver));
+        assert.equal(await sql("SELECT count(*) FROM visits"), String(++count), driver);
+        if (own !== undefined) assert.equal(Number.parseInt(out, 10), count, driver);
+      }
+      const serializable = run("jdbc", frameworks.jdbc, { ISOLATION: "TRANSACTION_SERIALIZABLE" });
+      if (isRecent) assert.match(await serializable, / serializable$/m);
+      else await assert.rejects(serializable, /cannot change "default_transaction_isolation"/);
+      if (isRecent) await assert.rejects(run("lib/pq", exampleOf("lib/pq"), {}, false), /unnamed prepared statement/);
+    } finally {
+      await proxies.stop();
+    }
+  });

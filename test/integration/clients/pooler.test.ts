@@ -2,18 +2,16 @@
 // @long
 
 import assert from "node:assert/strict";
-import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after } from "node:test";
 import pg from "pg";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { poolerPaths } from "../../../src/features/proxy/cli/directory/files.js";
-import { resetQuery } from "../../../src/features/proxy/cli/directory/reset.js";
+import { resetQuery } from "../../../src/features/proxy/cli/directory/sessions.js";
 import { Pgbench } from "../../clients/pgbench.js";
 import { TestPooler } from "../../clients/pooler.js";
-import { assertNoSharedState, assertTrackedState } from "../../clients/session-state.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, standing } from "../../support/checks.js";
@@ -116,50 +114,6 @@ scenario("pgbench gets no error through a canceled switchover, a forced one and 
     await pgbench.commitsFor(1);
   } finally {
     assert.deepEqual((await pgbench.stop()).errors, [], pooler.log);
-  }
-});
-
-scenario(
-  "no client finds another's session state, once the controller of an earlier proxy restarts",
-  async (cluster) => {
-    const earlier = await TestPooler.start(cluster);
-    try {
-      await earlier.kill("controller");
-      // 0.9.0 wrote no reset into this file.
-      const { version } = poolerPaths(earlier.directory);
-      writeFileSync(version, readFileSync(version, "utf8").replace(/^server_reset.*\n/gm, ""));
-      await earlier.kill("pgbouncer");
-      earlier.launch("pgbouncer");
-      const tenant = (sql: string) =>
-        withClient(earlier.config, async (client) => (await client.query(sql)).rows[0].tenant);
-      const hasSet = async () => (await tenant("SELECT set_config('app.tenant', 'bob', false) AS tenant")) === "bob";
-      await waitFor("PgBouncer to start", hasSet);
-      const leftBehind = "SELECT current_setting('app.tenant', true) AS tenant";
-      assert.equal(await tenant(leftBehind), "bob");
-      earlier.log = "";
-      earlier.launch("controller");
-      await waitFor("the controller to reload PgBouncer", () => /serving node/.test(earlier.log), 30_000);
-      assert.equal(await tenant(leftBehind), null);
-      await assertNoSharedState(earlier.config);
-      await assertTrackedState(earlier.config, false);
-    } finally {
-      await earlier.stop();
-    }
-  },
-);
-
-scenario("with Debian 13's PgBouncer, either reset clears the session and keeps the tracked state", async (cluster) => {
-  const recent = await TestPooler.startProgram(cluster, debianProgram("pgbouncer"));
-  try {
-    for (const settings of ["", `server_reset_query = ${resetQuery("1.21.0")}\n`]) {
-      await recent.stop();
-      appendFileSync(poolerPaths(recent.directory).local, settings);
-      await recent.ensureRunning();
-      await assertNoSharedState(recent.config);
-      await assertTrackedState(recent.config, true);
-    }
-  } finally {
-    await recent.stop();
   }
 });
 

@@ -93,6 +93,7 @@ describe("supervisor: the protocol on fd 3", () => {
       configFile: join(server.pgdata, "postgresql.conf"),
       lastStop: "shutdown",
       wasShutDown: true,
+      guardsPools: true,
     });
   });
 

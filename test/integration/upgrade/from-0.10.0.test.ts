@@ -12,6 +12,7 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { type ControllerSettings, readControllerSettings } from "../../../src/features/proxy/cli/directory/files.js";
 import { migrateUnits } from "../../../src/features/proxy/cli/migration/migrate.js";
 import { TestPooler } from "../../clients/pooler.js";
+import { assertNoSharedState } from "../../clients/session-state.js";
 import { waitFor } from "../../harness/wait.js";
 import { standing } from "../../support/checks.js";
 import { collect, pgReplica } from "../../support/commands.js";
@@ -64,13 +65,14 @@ async function upgrade({ installation, proxy }: OldProxy): Promise<void> {
   await proxy.ensureRunning();
 }
 
-/** Waits until the primary and pooled addresses lead to the primary, and the read address to a standby. */
+/** Waits until the primary and pooled addresses lead to the primary, and the read address to a standby. Either release must reset pooled sessions. */
 async function expectAddresses(proxies: TestPooler): Promise<void> {
   const { cluster } = proxies;
   const { port } = cluster.node((await standing(cluster)).primary);
   const ports = { primary: proxies.through(proxies.primaryPort), pooled: proxies.config };
   for (const [name, config] of Object.entries(ports))
     await waitFor(`the ${name} address`, async () => (await proxies.serverPort(config)) === port, deadlineMs);
+  await assertNoSharedState(proxies.config);
   const readsStandby = async () => (await proxies.serverPort(proxies.through(proxies.readPort))) !== port;
   await waitFor("the read address", readsStandby, deadlineMs);
 }

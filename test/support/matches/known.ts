@@ -125,6 +125,8 @@ export const messages: Readonly<Record<string, readonly Known[]>> = {
     { text: "SQL expression", since: 14 },
     "SQL statement",
     "The failed archive command was:",
+    // The name of a memory context
+    { text: "unnamed prepared statement", as: "unnamed prepared statement\0" },
     // Files
     { text: "BACKUP FROM: standby", as: "BACKUP FROM: %s" },
     "no recovery target specified",

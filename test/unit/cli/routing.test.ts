@@ -14,6 +14,7 @@ import {
   readControllerSettings,
   versionIni,
 } from "../../../src/features/proxy/cli/directory/files.js";
+import { extraParameters, sessionPolicy } from "../../../src/features/proxy/cli/directory/sessions.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
 import { temporaryDir } from "../storage/helpers.js";
 
@@ -82,13 +83,49 @@ test("max_prepared_statements is set only for a PgBouncer that has it off by def
   for (const version of ["", "1.20.1", "1.24.0"]) assert.doesNotMatch(versionIni(version), /max_prepared_statements/);
 });
 
-test("every PgBouncer resets after each transaction, and only 1.21 does so without DISCARD ALL", () => {
+test("every PgBouncer can reset after each transaction, and only 1.21 does so without DISCARD ALL", () => {
   for (const version of ["", "1.18.0", "1.21.0", "1.22.0", "2.0.0"]) {
     const query = iniSetting(versionIni(version), "server_reset_query") ?? assert.fail();
     assert.equal(iniSetting(versionIni(version), "server_reset_query_always"), "1");
     assert.equal(query.endsWith("DISCARD ALL"), version !== "1.21.0");
     assert(query.length <= 500, "the query must fit into PgBouncer's buffer");
   }
+});
+
+test("PgBouncer's own reset is off only where the library is known to guard every pool", () => {
+  const running = { version: "1.24.1", extraParameters: "search_path" };
+  const policy = (local: string, isGuarded = true) => {
+    const { connectQuery, resetsAlways } = sessionPolicy(
+      `[databases]\npool_mode = transaction\n${local}`,
+      running,
+      isGuarded,
+    );
+    return [connectQuery !== null, resetsAlways];
+  };
+  assert.deepEqual(policy("; pool_mode = session"), [true, false]);
+  assert.deepEqual(policy("", false), [true, true]);
+  assert.deepEqual(policy("[databases]\nother = host=db"), [true, true]);
+  assert.deepEqual(policy("pool_mode = session"), [false, true]);
+  assert.deepEqual(policy("[users]\nreports = pool_mode=session"), [false, true]);
+  assert.equal(sessionPolicy("", null, true).resetsAlways, true);
+});
+
+test("the connect_query names only what the running PgBouncer keeps, and fits into its buffer", () => {
+  const query = (version: string, extraParameters: string, ini = "") =>
+    sessionPolicy(ini, { version, extraParameters }, true).connectQuery ?? assert.fail();
+  assert.doesNotMatch(query("1.18.0", "", "track_extra_parameters = search_path"), /statements|search_path/);
+  assert.doesNotMatch(query("1.24.1", "it's", "max_prepared_statements = 0"), /statements|it's/);
+  assert.match(query("1.26.1", extraParameters.join()), /statements,.*,search_path,.*,statement_timeout'/);
+  const many = Array.from({ length: 99 }, (_, at) => `name${at}`).join();
+  assert(query("1.21.0", many).length <= 500);
+});
+
+test("more parameters are tracked only by a PgBouncer that can, and once the server reports them", () => {
+  const tracking = versionIni("1.20.0", "", { tracksMore: true });
+  assert.match(tracking, /^track_extra_parameters = .*search_path/m);
+  assert.equal(versionIni("1.20.0", tracking), tracking);
+  for (const ini of [versionIni("1.20.0"), versionIni("1.18.0", tracking, { tracksMore: true })])
+    assert.doesNotMatch(ini, /track_extra_parameters/);
 });
 
 test("names and addresses cannot add settings to PgBouncer's files", () => {

@@ -305,7 +305,13 @@ export class Poolers {
       servers: state.members.filter(({ kind }) => kind === "data").map(serverAddress),
       ...(ownNode &&
         self && {
-          node: { name: self.name, ...ownNode.condition, ...unvouched, ...(hasRules && { rules: undefined }) },
+          node: {
+            name: self.name,
+            ...(this.#options.config().server.guardsPools && { guardsPools: true }),
+            ...ownNode.condition,
+            ...unvouched,
+            ...(hasRules && { rules: undefined }),
+          },
         }),
     };
   }

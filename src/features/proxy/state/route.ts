@@ -103,6 +103,8 @@ export interface RouteNode {
   readonly wasKeepingUp?: true | undefined;
   /** Set while it is a standby that has fallen behind or is cut off and has clients, or while its server hangs. */
   readonly lagging?: StandbyClients | undefined;
+  /** True if its library guards and resets pooled sessions. Absent while it runs that of 0.10.0. */
+  readonly guardsPools?: boolean | undefined;
   /** Its rules for TCP connections, in their order. Absent until it has read them, and if the pooler has them already. */
   readonly rules?: readonly RouteRule[] | undefined;
 }

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
 import type { Gossip, SwitchoverProgress } from "../../../../src/control/peers/gossip.js";
 import type { Heard } from "../../../../src/control/peers/heard.js";
 import type { OwnNode } from "../../../../src/features/proxy/agent/own-node.js";
@@ -533,8 +534,10 @@ test("only the primary drops the role of a revoked key", async () => {
 
 test("a pooler gets the access rules only if the route that it has acted on had others", async () => {
   const ownNode = { revision: 1, rulesId: "first", condition: { isReadable: false, rules: [] }, async refresh() {} };
-  const { ask } = agent(1, { ownNode: ownNode as unknown as OwnNode });
+  const config = () => configOf({ server: { guardsPools: true } as AgentConfig["server"] });
+  const { ask } = agent(1, { config, ownNode: ownNode as unknown as OwnNode });
   const first = await ask();
+  assert.equal(first.node?.guardsPools, true);
   assert.deepEqual(first.node?.rules, []);
   ownNode.revision++;
   const second = await ask({ revision: first.revision });

@@ -270,6 +270,7 @@ class Controller {
     this.#routes.heard(agent, route, performance.now());
     for (const server of route.servers) this.#nodes.refresh(server.host);
     this.#proxy.heard(route);
+    if (route.node !== undefined) this.#pooler.heard(route.node);
   }
 
   /** The answer travels in a poll, because the poll's connection may be the only one that the controller can still use. */

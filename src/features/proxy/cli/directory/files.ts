@@ -7,7 +7,7 @@ import { CliError } from "../../../../cli/errors.js";
 import { tcpTimeouts } from "../../../../cli/routing/timeouts.js";
 import { readFileIfThere } from "../../../../storage/durable-file.js";
 import type { ServerAddress } from "../../state/route.js";
-import { resetQuery } from "./reset.js";
+import { extraParameters, isAtLeast, resetQuery } from "./sessions.js";
 
 /** Only names a Unix socket. PgBouncer, which does not run as root, cannot have this port itself. */
 const refusalPort = 1;
@@ -147,10 +147,10 @@ export function iniSetting(ini: string, name: string): string | undefined {
   return [...ini.matchAll(new RegExp(`^ *${name} *=(.*)`, "gm"))].at(-1)?.[1]?.trim();
 }
 
-/** The text of pgbouncer.ini, followed by that of local.ini. */
+/** The text of pgbouncer.ini, followed by those of version.ini and local.ini. */
 export function readIni(directory: string): string {
-  const { config, local } = poolerPaths(directory);
-  return `${readFileIfThere(config)}\n${readFileIfThere(local)}`;
+  const { config, version, local } = poolerPaths(directory);
+  return [config, version, local].map((file) => readFileIfThere(file)).join("\n");
 }
 
 /** Returns null if the auth file has no password for the lookup role. */
@@ -167,14 +167,22 @@ export const serverTlsLines = /^server_tls_.*\n/gm;
  * controller adds the settings that depend on the version. 1.21 to 1.23 track prepared statements only if they are told to.
  * @param version such as "1.18.0", or "" if it is not known
  * @param before the file's present text
+ * @param tracksMore false while the server may not report `extraParameters`, which PgBouncer would then accept and ignore
  */
-export function versionIni(version = "", before = ""): string {
-  const tracking = /^1\.2[1-3]\./.test(version) ? "max_prepared_statements = 200\n" : "";
+export function versionIni(version = "", before = "", { resetsAlways = true, tracksMore = false } = {}): string {
+  const statements = /^1\.2[1-3]\./.test(version) ? "max_prepared_statements = 200\n" : "";
+  const hasParameters = isAtLeast(version, "1.20") && (tracksMore || /^track_extra_parameters/m.test(before));
+  const parameters = hasParameters ? `track_extra_parameters = ${extraParameters.join(", ")}\n` : "";
   const tls = before.match(serverTlsLines)?.join("") ?? "";
   return `; Rewritten by "pg_replica proxy follow". Empty this file before going back to a PgBouncer before 1.21.
 server_reset_query = ${resetQuery(version)}
-server_reset_query_always = 1
-${tracking}${tls}`;
+server_reset_query_always = ${Number(resetsAlways)}
+${statements}${parameters}${tls}`;
+}
+
+/** Changes the text of version.ini so that PgBouncer resets a session after each transaction. */
+export function withOwnReset(ini: string): string {
+  return ini.replace(/^(server_reset_query_always =) 0$/m, "$1 1");
 }
 
 /** Replaces primary.ini. Without a database, PgBouncer rejects every client. */
@@ -188,14 +196,15 @@ export function refusalIni(directory: string): string {
   return `; The cluster has no primary.\n* = host=${directory} port=${refusalPort}\n`;
 }
 
-export function primaryIni({ host, port }: Omit<ServerAddress, "name">): string {
+export function primaryIni({ host, port }: Omit<ServerAddress, "name">, connectQuery: string | null = null): string {
   requireText("host", host, /^[\w.:-]+$/, "Set a host name or an IP address in pg_replica.advertise_dsn.");
-  return `; Rewritten by "pg_replica proxy follow".\n* = host=${host} port=${port}\n`;
+  const more = connectQuery === null ? "" : ` connect_query='${connectQuery.replaceAll("'", "''")}'`;
+  return `; Rewritten by "pg_replica proxy follow".\n* = host=${host} port=${port}${more}\n`;
 }
 
 /** Returns null if the file names no server. */
 export function parsePrimaryIni(text: string | null): Omit<ServerAddress, "name"> | null {
-  const [, host, port] = /^\* = host=([^\s/]+) port=(\d+)$/m.exec(text ?? "") ?? [];
+  const [, host, port] = /^\* = host=([^\s/]+) port=(\d+)/m.exec(text ?? "") ?? [];
   return host === undefined ? null : { host, port: Number(port) };
 }
 

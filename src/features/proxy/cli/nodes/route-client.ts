@@ -55,6 +55,7 @@ const routeSchema = v.object({
       isReadable: v.boolean(),
       wasKeepingUp: v.optional(v.literal(true)),
       lagging: v.optional(v.object({ busy: v.array(v.string()), others: v.array(v.string()) })),
+      guardsPools: v.optional(v.boolean()),
       rules: v.optional(v.array(ruleSchema)),
     }),
   ),

@@ -1,19 +1,22 @@
 /** Brings one PgBouncer to the wanted state from any state, including one left by a controller that was killed. */
 import { statSync } from "node:fs";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
-import type { PoolerGoal, PoolerReport, ServerAddress } from "../../state/route.js";
+import type { PoolerGoal, PoolerReport, RouteNode, ServerAddress } from "../../state/route.js";
 import {
   noPrimaryIni,
   parsePrimaryIni,
   poolerPaths,
   primaryIni,
+  readIni,
   refusalIni,
   revokedIni,
   versionIni,
+  withOwnReset,
   writeIfChanged,
 } from "../directory/files.js";
 import { poolerHba } from "../directory/hba.js";
 import { Renewals } from "../directory/renewals.js";
+import { type RunningPgbouncer, sessionPolicy } from "../directory/sessions.js";
 import type { IsGone } from "../nodes/lost-servers.js";
 import { Pinger } from "../nodes/ping.js";
 import { Watchdog } from "../processes/watchdog.js";
@@ -30,6 +33,7 @@ export class Pooler {
   readonly #watchdog: Watchdog;
   readonly #waitingClients: WaitingClients;
   readonly #renewals: Renewals;
+  readonly #directory: string;
   readonly #paths: ReturnType<typeof poolerPaths>;
   readonly #refusalIni: string;
   readonly #log: (text: string) => void;
@@ -53,9 +57,13 @@ export class Pooler {
   #hasRefused = false;
   /** Null while an agent tells the state of the target. */
   #pinger: Pinger | null = null;
+  #running: RunningPgbouncer | null = null;
+  /** The nodes whose library guarded pooled sessions when they were last heard. */
+  readonly #guardedNodes = new Set<string>();
 
   constructor(directory: string, port: number, log: (text: string) => void, isGone: IsGone = () => false) {
     this.#isGone = isGone;
+    this.#directory = directory;
     this.#paths = poolerPaths(directory);
     this.#refusalIni = refusalIni(directory);
     this.#console = new AdminConsole(directory, port);
@@ -73,6 +81,11 @@ export class Pooler {
   /** As last seen while serving. */
   get pools(): readonly Pool[] {
     return this.#waitingClients.pools;
+  }
+
+  heard({ name, guardsPools }: RouteNode): void {
+    if (guardsPools) this.#guardedNodes.add(name);
+    else this.#guardedNodes.delete(name);
   }
 
   /** Makes the next `converge` have PgBouncer read its files again. */
@@ -149,9 +162,10 @@ export class Pooler {
     }
     await this.#console.connect();
     if (this.#state === "unknown") {
-      const version = await this.#console.version();
-      updateIfThere(this.#paths.version, versionIni(version, readFileIfThere(this.#paths.version) ?? ""));
-      this.#renewals.watchLocalFiles(await this.#console.settings());
+      const [version, settings] = [await this.#console.version(), await this.#console.settings()];
+      this.#running = { version, extraParameters: settings.track_extra_parameters ?? "" };
+      this.#writeTarget(parsePrimaryIni(this.#target), this.#primary?.name);
+      this.#renewals.watchLocalFiles(settings);
     }
     await this.#watchdog.arm();
     // RELOAD aborts logins as well, so it too happens under a pause.
@@ -189,12 +203,29 @@ export class Pooler {
   #pointAt(primary: ServerAddress, dialed: ServerAddress): boolean {
     const before = parsePrimaryIni(this.#target);
     const hosts = [primary.host, dialed.host];
-    if (writeIfChanged(this.#paths.primary, primaryIni(dialed))) this.#mustReload = true;
+    this.#writeTarget(dialed, primary.name);
     const hasMoved = before?.port !== primary.port || !hosts.includes(before.host);
     // A primary that has only changed its address is still working on its transactions.
     if (hasMoved && primary.name !== this.#primary?.name) this.#mustLetGo = true;
     this.#primary = { ...primary, hosts };
     return hasMoved;
+  }
+
+  /**
+   * Writes primary.ini and version.ini. PgBouncer may read them at any time, so its own reset is on unless the connect_query
+   * requires the library's. A null `server` leaves primary.ini as it is.
+   */
+  #writeTarget(server: Omit<ServerAddress, "name"> | null, node = ""): void {
+    const { primary, version } = this.#paths;
+    const isGuarded = server !== null && this.#guardedNodes.has(node);
+    const { connectQuery, resetsAlways } = sessionPolicy(readIni(this.#directory), this.#running, isGuarded);
+    const before = readFileIfThere(version) ?? "";
+    const after = this.#running
+      ? versionIni(this.#running.version, before, { resetsAlways, tracksMore: isGuarded })
+      : withOwnReset(before);
+    if (resetsAlways && updateIfThere(version, after)) this.#mustReload = true;
+    if (server !== null && writeIfChanged(primary, primaryIni(server, connectQuery))) this.#mustReload = true;
+    if (!resetsAlways && updateIfThere(version, after)) this.#mustReload = true;
   }
 
   /** A silent server may be merely slow, and a pause would abort the logins that wait for it. */

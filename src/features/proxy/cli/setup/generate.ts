@@ -4,13 +4,14 @@ import { existsSync, mkdirSync, readdirSync } from "node:fs";
 import { resolve } from "node:path";
 import { type AgentClient, readInformedView } from "../../../../cli/client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../../../../cli/errors.js";
-import { replaceFileDurably } from "../../../../storage/durable-file.js";
+import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { readTextSync } from "../../../../storage/limited-read.js";
 import type { ServerAddress } from "../../state/route.js";
 import {
   type ControllerSettings,
   checkLayout,
   emptyLocalIni,
+  iniSetting,
   noPrimaryIni,
   type PoolerLayout,
   pgbouncerIni,
@@ -22,7 +23,10 @@ import {
 import { poolerHba } from "../directory/hba.js";
 import { describeSource, type Sources, saveSources } from "../directory/renewals.js";
 import { type KeyPair, selfSignedKeyPair } from "../directory/self-signed.js";
+import { sessionPolicy } from "../directory/sessions.js";
 import { writePoolerTrust, writePublicCa } from "../directory/trust-files.js";
+import { pgbouncerVersion } from "../processes/pgbouncer.js";
+import { findProgram } from "../processes/services.js";
 import { type Credentials, namesOfKey, obtainCredentials } from "./credentials.js";
 
 export interface GenerateOptions
@@ -59,13 +63,18 @@ export function readInputs(options: InputOptions, leaseMs = assumedLeaseMs) {
   return { layout, serverCa, tls, before, sources, ca: ca ?? before?.ca };
 }
 
+/** `isGuarded` is true if the primary has said that its library guards pooled sessions. */
 export function writeDirectory(
   { layout, serverCa, tls, before, sources, ca }: Inputs,
   { key, password, trust: offered }: Credentials,
   {
     primary,
+    isGuarded = false,
     ...controller
-  }: { readonly primary: ServerAddress | null } & Pick<ControllerSettings, "agents" | "isReplaceable">,
+  }: { readonly primary: ServerAddress | null; readonly isGuarded?: boolean } & Pick<
+    ControllerSettings,
+    "agents" | "isReplaceable"
+  >,
 ): void {
   const paths = poolerPaths(layout.directory);
   createDirectory(layout.directory);
@@ -80,7 +89,7 @@ export function writeDirectory(
   }
   if (serverCa !== undefined) replaceFileDurably(paths.serverCa, serverCa);
   if (key !== before?.key || !existsSync(paths.primary))
-    replaceFileDurably(paths.primary, primary === null ? noPrimaryIni : primaryIni(primary));
+    writeFirstTarget(layout, primary, isGuarded && before === null);
   if (!existsSync(paths.version)) replaceFileDurably(paths.version, versionIni());
   if (!existsSync(paths.local)) replaceFileDurably(paths.local, emptyLocalIni);
   saveSources(layout.directory, sources);
@@ -88,6 +97,22 @@ export function writeDirectory(
   replaceFileDurably(paths.config, pgbouncerIni(layout, lookupRole));
   writePoolerTrust(layout.directory, trust);
   writePublicCa(layout.directory, trust);
+}
+
+/**
+ * Writes version.ini and primary.ini for the installed PgBouncer, which may start before the controller does. It reads the parameters
+ * that it is to track only then.
+ */
+function writeFirstTarget({ directory, poolMode }: PoolerLayout, primary: ServerAddress | null, isGuarded: boolean) {
+  const paths = poolerPaths(directory);
+  const version = pgbouncerVersion(findProgram("pgbouncer")) ?? "";
+  const before = readFileIfThere(paths.version) ?? "";
+  const text = (resetsAlways: boolean) => versionIni(version, before, { resetsAlways, tracksMore: before === "" });
+  const ini = [`pool_mode = ${poolMode}`, text(true), readFileIfThere(paths.local)].join("\n");
+  const expected = { version, extraParameters: iniSetting(ini, "track_extra_parameters") ?? "" };
+  const { connectQuery, resetsAlways } = sessionPolicy(ini, expected, isGuarded && version !== "");
+  replaceFileDurably(paths.version, text(resetsAlways));
+  replaceFileDurably(paths.primary, primary === null ? noPrimaryIni : primaryIni(primary, connectQuery));
 }
 
 /** Gets what `writeDirectory` needs from a node, and registers the directory's key. */
@@ -100,7 +125,7 @@ export async function registerOnNode(agent: AgentClient, options: InputOptions, 
   createDirectory(directory);
   const serverCa = verifiesServers ? resolve(options.serverCa ?? poolerPaths(directory).serverCa) : undefined;
   const credentials = await obtainCredentials(agent, { directory, users, primary, key: inputs.before?.key, serverCa });
-  return { inputs, credentials, primary, agents };
+  return { inputs, credentials, primary, agents, isGuarded: false };
 }
 
 export function requireOwnDirectory(directory: string): void {

@@ -9,6 +9,7 @@ import { isLoopback } from "../../../../transport/addresses.js";
 import { loopbackHosts } from "../../../../transport/pki.js";
 import { isLocalProxy, listenAddress, ownHosts, type ProxySettings } from "../directory/settings.js";
 import type { Verification } from "../directory/trust-files.js";
+import { vulnerabilityNotice } from "../processes/pgbouncer.js";
 
 export function describeAddresses(settings: ProxySettings, keyId: string, pgbouncerVersion: string | null): string {
   const { containers, primaryPort, readPort, pooledPort, poolMode } = settings;
@@ -21,6 +22,7 @@ export function describeAddresses(settings: ProxySettings, keyId: string, pgboun
     `  pooled   port ${pooledPort}  ${isSession ? "session pooling" : "transaction pooling, without errors in a switchover"}`,
     `  read     port ${readPort}  standbys that keep up, or else the primary`,
     ...(isSession ? [] : pooledLimits(pgbouncerVersion, `port ${primaryPort}`)),
+    ...vulnerabilityNotice(pgbouncerVersion, poolMode),
     `The rules of "pg_replica config allow" must cover this machine${isLocalProxy(settings) ? "" : " as well as the clients"}.`,
   ].join("\n");
 }
