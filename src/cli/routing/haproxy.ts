@@ -159,6 +159,9 @@ frontend verdicts
     bind ${socket} backlog 1024
     # A node stays the primary until another node says that it is, or until it says that it is a standby.
 ${each((name) => reply(503, "primary", name, isUp("replica-check", name), `!${isUp("primary-check", name)}`))}
+    # A lost host closes no sessions, so it also stops being the primary, until its agent says otherwise.
+${each((name) => reply(503, "primary", name, `!${isUp("primary-check", name)}`, `!${isUp("host-check", name)}`))}
+${each((name) => reply(503, "primary", name, `!${isUp("primary-check", name)}`, `!${isUp("primary-grace", name)}`))}
     # It keeps its sessions but gets no new ones (404) while it may be fenced.
 ${each((name) => reply(404, "primary", name, "{ query -m found }", `!${isUp("primary-writable", name)}`, isUp("primary-grace", name)))}
 ${each((name) => reply(200, "primary", name, answeredLast(name)))}

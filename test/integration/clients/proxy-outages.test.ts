@@ -232,7 +232,9 @@ inLab("proxies during short outages", () => {
           const queued = await Promise.all(poolers.map(({ config }) => session(config, "SELECT")));
           const wholePools = poolers.flatMap(({ config }) => Array<pg.ClientConfig>(poolSize).fill(config));
           const open: pg.Client[] = [];
-          for (const config of [proxy.through(proxy.primaryPort), ...wholePools])
+          // The standalone HAProxy takes a host whose kernel accepts connections for one that runs.
+          const standalone = lose === freezeHost ? [] : routes.slice(0, 1).map(({ config }) => config);
+          for (const config of [proxy.through(proxy.primaryPort), ...standalone, ...wholePools])
             open.push(await session(config, "BEGIN"));
           for (const pooler of poolers) pooler.log = "";
           ends.push(await lose(primary));
@@ -241,7 +243,7 @@ inLab("proxies during short outages", () => {
           );
           let ended = 0;
           for (const client of open) client.on("end", () => ended++);
-          await waitFor("the sessions to end", () => ended === open.length || proxy.log, 50_000);
+          await waitFor("the sessions to end", () => ended === open.length || proxy.log, 55_000);
           await Promise.all(failures);
           await waitFor("the refusals", () =>
             poolers.every(({ log }) => /closed \d+ busy.*resumed, so that/s.test(log)),
