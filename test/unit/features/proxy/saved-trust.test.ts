@@ -1,8 +1,19 @@
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { type ConnectionOptions, checkServerIdentity } from "node:tls";
+import pg from "pg";
 import { SavedSettings } from "../../../../src/features/proxy/cli/controller/saved-settings.js";
 import {
   type ControllerSettings,
@@ -11,13 +22,18 @@ import {
   readControllerSettings,
   versionIni,
 } from "../../../../src/features/proxy/cli/directory/files.js";
+import { haproxyPaths } from "../../../../src/features/proxy/cli/directory/haproxy-files.js";
+import { type KeyPair, selfSignedKeyPair } from "../../../../src/features/proxy/cli/directory/self-signed.js";
 import {
   publicCaFile,
   publicDirectory,
   writePoolerTrust,
   writePublicCa,
+  writeRefusalKeyPair,
 } from "../../../../src/features/proxy/cli/directory/trust-files.js";
+import { Refuser } from "../../../../src/features/proxy/cli/refusal/refuser.js";
 import type { Route } from "../../../../src/features/proxy/state/route.js";
+import { createAuthority, generateKey } from "../../../../src/transport/pki.js";
 
 const trustOf = (name: string) => ({ ca: `-----BEGIN CERTIFICATE-----${name}`, members: ["a"], coversServers: true });
 const plain = { port: 6432, key: "ab", agents: ["http://a:8008"] };
@@ -85,4 +101,33 @@ test("every user can read the copy of the CA for applications", (t) => {
   mkdirSync(publicDirectory(directory));
   writePublicCa(directory, trustOf("first"));
   assert.equal(statSync(publicCaFile(directory)).mode & 0o777, 0o644);
+});
+
+test("a client with that copy is told why it is refused, also if PgBouncer has the operator's certificate", async (t) => {
+  const { directory, paths } = proxyDirectory(t);
+  mkdirSync(publicDirectory(directory));
+  writeFileSync(join(directory, "ca.key"), generateKey());
+  const trust = { ...trustOf(""), ca: await createAuthority(join(directory, "ca.key")) };
+  // As `proxy setup` does, before the controller starts.
+  writePublicCa(directory, trust);
+  const runController = ({ cert, key }: KeyPair) => {
+    writeFileSync(paths.cert, cert);
+    writeFileSync(paths.key, key);
+    writeRefusalKeyPair(directory, trust);
+    writePublicCa(directory, trust);
+    return readFileSync(publicCaFile(directory), "utf8");
+  };
+  const operators = selfSignedKeyPair("pool.example.com", "pool.example.com");
+  const ca = runController(operators);
+  assert.equal(runController(operators), ca);
+  assert.doesNotMatch(ca, /PRIVATE KEY/);
+
+  for (const server of new Refuser(directory, () => "the reason").listen(assert.fail)) t.after(() => server.close());
+  symlinkSync(haproxyPaths(directory).refusal, join(directory, ".s.PGSQL.5000"));
+  const ssl: ConnectionOptions = { ca, checkServerIdentity: (_, peer) => checkServerIdentity("127.0.0.1", peer) };
+  const client = new pg.Client({ host: directory, port: 5000, user: "app", ssl });
+  await assert.rejects(client.connect(), { code: "57P03" });
+
+  runController(selfSignedKeyPair());
+  assert.equal(existsSync(paths.refusalKeyPair), false);
 });

@@ -23,7 +23,7 @@ import {
   readControllerSettings,
   readIni,
 } from "../directory/files.js";
-import { writePoolerTrust, writePublicCa } from "../directory/trust-files.js";
+import { writePoolerTrust, writePublicCa, writeRefusalKeyPair } from "../directory/trust-files.js";
 import { migrateDirectory } from "../migration/migrate.js";
 import { NodeAddresses } from "../nodes/addresses.js";
 import { LostServers, tryConnect } from "../nodes/lost-servers.js";
@@ -201,6 +201,11 @@ class Controller {
       this.#logOnce(`could not update "${poolerPaths(this.#directory).controller}"`, error);
     }
     if (!isOwnDirectory) return;
+    try {
+      writeRefusalKeyPair(this.#directory, this.#settings.trust);
+    } catch (error) {
+      this.#logOnce("clients that verify the server will not see why they are refused", error);
+    }
     try {
       if (writePoolerTrust(this.#directory, this.#settings.trust)) this.#pooler.requestReload();
       writePublicCa(this.#directory, this.#settings.trust);

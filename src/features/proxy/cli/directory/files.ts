@@ -23,6 +23,7 @@ export function poolerPaths(directory: string) {
     addresses: join(directory, "addresses.json"),
     cert: join(directory, "pooler.crt"),
     key: join(directory, "pooler.key"),
+    refusalKeyPair: join(directory, "refusal.pem"),
     serverCa: join(directory, "server-ca.crt"),
     clusterCa: join(directory, "cluster-ca.crt"),
     sources: join(directory, "sources.json"),

@@ -1,4 +1,4 @@
-/** Creates PgBouncer's self-signed certificate. */
+/** Creates the certificates that a proxy signs itself. */
 import { execFileSync } from "node:child_process";
 import type { X509Certificate } from "node:crypto";
 import { hostname, networkInterfaces } from "node:os";
@@ -15,13 +15,13 @@ export function isPoolerSelfSigned({ subject, issuer }: X509Certificate): boolea
 }
 
 /** Names every host that `uri` may print for this machine. */
-export function selfSignedKeyPair(address = hostname()): KeyPair {
+export function selfSignedKeyPair(address = hostname(), commonName = poolerCommonName): KeyPair {
   const own = Object.values(networkInterfaces()).flatMap((all = []) =>
     all.flatMap((one) => (one.scopeid ? [] : one.address)),
   );
   const request = [
     ...["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", "-"],
-    ...["-days", "3650", "-subj", `/CN=${poolerCommonName}`],
+    ...["-days", "3650", "-subj", `/CN=${commonName}`],
     ...["-addext", `subjectAltName=${alternativeNames([address, hostname(), ...loopbackHosts, ...own])}`],
   ];
   try {

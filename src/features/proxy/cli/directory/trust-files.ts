@@ -1,12 +1,13 @@
 /** Gives the cluster's CA to PgBouncer and to this host's applications. */
 
+import type { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
+import { readFileIfThere, removeFileSync, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { coversLoopback, parseCertificates } from "../../../../transport/pki.js";
 import type { ClusterTrust } from "../../state/trust.js";
 import { iniSetting, poolerPaths, serverTlsLines } from "./files.js";
-import { isPoolerSelfSigned } from "./self-signed.js";
+import { isPoolerSelfSigned, selfSignedKeyPair } from "./self-signed.js";
 
 /** Applications cannot enter the proxy's own directory, so `proxy setup` creates this one beside it. */
 export function publicDirectory(directory: string): string {
@@ -38,9 +39,30 @@ export function writePoolerTrust(directory: string, trust: ClusterTrust | undefi
  */
 export function writePublicCa(directory: string, trust: ClusterTrust | undefined): void {
   if (trust === undefined || !existsSync(publicDirectory(directory))) return;
-  const pooler = parseCertificates(readFileIfThere(poolerPaths(directory).cert) ?? "").filter(isPoolerSelfSigned);
-  const texts = [trust.ca, ...pooler.map(String)];
+  const { cert, refusalKeyPair } = poolerPaths(directory);
+  const own = [...certificatesIn(cert).filter(isPoolerSelfSigned), ...certificatesIn(refusalKeyPair)];
+  const texts = [trust.ca, ...own.map(String)];
   update(publicCaFile(directory), texts.map((text) => `${text.trimEnd()}\n`).join(""), 0o644);
+}
+
+/**
+ * Keeps a certificate for refused clients if the printed URL would not accept PgBouncer's, as after `proxy setup --cert`. None is
+ * kept with the operator's own cluster CA, which may have issued PgBouncer's certificate too.
+ * @throws CliError if openssl fails
+ */
+export function writeRefusalKeyPair(directory: string, trust: ClusterTrust | undefined): void {
+  const { cert, refusalKeyPair } = poolerPaths(directory);
+  const isAccepted = certificatesIn(cert).some((one) => isPoolerSelfSigned(one) && one.checkIP("127.0.0.1"));
+  const isNeeded = !isAccepted && verificationOf(directory, trust)?.coversLoopback === true;
+  if (isNeeded === existsSync(refusalKeyPair)) return;
+  if (isNeeded) {
+    const pair = selfSignedKeyPair(undefined, "pg_replica proxy without a primary");
+    replaceFileDurably(refusalKeyPair, pair.key + pair.cert, 0o600);
+  } else removeFileSync(refusalKeyPair);
+}
+
+function certificatesIn(file: string): X509Certificate[] {
+  return parseCertificates(readFileIfThere(file) ?? "");
 }
 
 /** How an application on this host verifies the servers. */

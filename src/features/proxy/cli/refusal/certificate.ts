@@ -1,9 +1,11 @@
 /**
  * The certificate that refused clients see. A client that verifies the server reads no error before it has accepted that. It is
- * PgBouncer's, which this host's copy of the CA includes. One from the cluster's CA would let this proxy pass for a node anywhere.
+ * PgBouncer's, or else that of `writeRefusalKeyPair`, because this host's copy of the CA includes those. One from the cluster's CA
+ * would let this proxy pass for a node anywhere.
  */
 
 import { createSecureContext, type SecureContext } from "node:tls";
+import { readFileIfThere } from "../../../../storage/durable-file.js";
 import { readTextSync } from "../../../../storage/limited-read.js";
 import { poolerPaths } from "../directory/files.js";
 
@@ -20,8 +22,9 @@ export class RefusalCertificate {
 
   get context(): SecureContext {
     if (this.#loaded === null || performance.now() >= this.#loaded.untilMs) {
-      const { cert, key } = poolerPaths(this.#directory);
-      const context = createSecureContext({ cert: readTextSync(cert), key: readTextSync(key) });
+      const { cert, key, refusalKeyPair } = poolerPaths(this.#directory);
+      const pair = readFileIfThere(refusalKeyPair);
+      const context = createSecureContext({ cert: pair ?? readTextSync(cert), key: pair ?? readTextSync(key) });
       this.#loaded = { context, untilMs: performance.now() + rereadMs };
     }
     return this.#loaded.context;
