@@ -14,6 +14,8 @@
 #include "catalog/pg_authid.h"
 #include "libpq/crypt.h"
 #include "miscadmin.h"
+#include "parser/analyze.h"
+#include "tcop/tcopprot.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/catcache.h"
@@ -29,8 +31,20 @@
 #define ORDINARY_ROLES "public"
 #define LOOKUP_ROLE_PREFIX "pgreplica_pooler_"
 
+#if PG_VERSION_NUM >= 190000
+#define ANALYZE_PARAMETERS ParseState *state, Query *query, const JumbleState *jumble
+#define ANALYZE_ARGUMENTS state, query, jumble
+#elif PG_VERSION_NUM >= 140000
+#define ANALYZE_PARAMETERS ParseState *state, Query *query, JumbleState *jumble
+#define ANALYZE_ARGUMENTS state, query, jumble
+#else
+#define ANALYZE_PARAMETERS ParseState *state, Query *query
+#define ANALYZE_ARGUMENTS state, query
+#endif
+
 static char *pooler_roles;
 static char *pooler_lookup;
+static post_parse_analyze_hook_type previous_analyze;
 
 /* Returns NULL if the role could not log in with a SCRAM password now. */
 static char *
@@ -134,12 +148,36 @@ check_roles(char **newval, void **extra, GucSource source)
 	return false;
 }
 
+/*
+ * Lets a lookup role's query that begins with SET contain no other kind of statement. PgBouncer before 1.25.1 sends such a query
+ * with the settings of a client that has not logged in yet, and does not quote its search_path (CVE-2025-12819).
+ */
+static void
+check_statement(ANALYZE_PARAMETERS)
+{
+	bool		is_set = query->utilityStmt != NULL && IsA(query->utilityStmt, VariableSetStmt);
+
+	if (!is_set && debug_query_string != NULL && strncmp(debug_query_string, "SET ", 4) == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("a lookup role cannot combine SET with other statements"),
+				 errhint("Check the search_path in the client's connection string.")));
+	if (previous_analyze)
+		previous_analyze(ANALYZE_ARGUMENTS);
+}
+
 /* Only a superuser can give a role this setting, so it marks a lookup role's login as ours. */
 static void
 assign_roles(const char *newval, void *extra)
 {
-	if (newval[0] != '\0' && MyProcPort != NULL && IsInitProcessingMode())
-		pg_replica_begin_own_login();
+	if (newval[0] == '\0' || MyProcPort == NULL || !IsInitProcessingMode())
+		return;
+	pg_replica_begin_own_login();
+	if (post_parse_analyze_hook != check_statement)
+	{
+		previous_analyze = post_parse_analyze_hook;
+		post_parse_analyze_hook = check_statement;
+	}
 }
 
 void
