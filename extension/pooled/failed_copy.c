@@ -26,6 +26,13 @@
 #define has_buffered_input() pq_buffer_has_data()
 #endif
 
+/* The function that raises the errors about a binary file's header. */
+#if PG_VERSION_NUM >= 140000
+#define HEADER_ROUTINE "ReceiveCopyBinaryHeader"
+#else
+#define HEADER_ROUTINE "BeginCopyFrom"
+#endif
+
 #if PG_VERSION_NUM < 140000
 /* The beginning of this version's private CopyStateData. */
 typedef struct CopyFromStateData
@@ -102,17 +109,20 @@ pg_replica_await_copy_data(void)
 		(void) next_message_type();
 }
 
-/* Call this once for each error, with the function that raised it. True if the client has yet to end the failed COPY. */
-bool
-pg_replica_copy_is_open(const char *routine)
+/* Call this once for each error, with the function that raised it. */
+CopyInput
+pg_replica_copy_input(const char *routine)
 {
 	bool		was_watched = is_watched;
 
 	is_watched = false;
 	/* That function raises the error for the client's CopyFail. */
 	if (!was_watched || pq_is_reading_msg() || strcmp(routine, "CopyGetData") == 0)
-		return false;
-	return has_unread_rows || (has_buffered_input() && is_copy_message(next_message_type()));
+		return COPY_INPUT_ENDED;
+	if (has_unread_rows || (has_buffered_input() && is_copy_message(next_message_type())))
+		return COPY_INPUT_OPEN;
+	/* COPY reads the header before it installs its callback, and a short file gets the same error as a wrong one. */
+	return strcmp(routine, HEADER_ROUTINE) == 0 ? COPY_INPUT_UNKNOWN : COPY_INPUT_ENDED;
 }
 
 /* Reads up to the end of the open COPY. Call this after the transaction has released its locks. */

@@ -35,9 +35,12 @@
 
 /* ---- settings ---- */
 
-/* Returns the OIDs of the existing schemas in a search_path. InvalidOid stands for pg_temp. */
+/*
+ * Returns the OIDs of the schemas in a search_path. InvalidOid stands for pg_temp, and for any that may yet be created. A missing
+ * "$user" is left out.
+ */
 static List *
-existing_schemas(const char *path)
+schemas_of(const char *path)
 {
 	List	   *names = NIL;
 	List	   *schemas = NIL;
@@ -49,7 +52,7 @@ existing_schemas(const char *path)
 		const char *name = lfirst(cell);
 		Oid			schema = get_namespace_oid(strcmp(name, "$user") == 0 ? GetUserNameFromId(GetUserId(), false) : name, true);
 
-		if (OidIsValid(schema) || strcmp(name, "pg_temp") == 0)
+		if (OidIsValid(schema) || strcmp(name, "$user") != 0)
 			schemas = list_append_unique_oid(schemas, schema);
 	}
 	return schemas;
@@ -90,7 +93,11 @@ is_dispensable(const char *name, union config_var_val before, union config_var_v
 		return before.intval > 0 && after.intval > 0;
 	/* Prisma sets "public", where the default usually means the same. */
 	if (strcmp(name, "search_path") == 0)
-		return equal(existing_schemas(before.stringval), existing_schemas(after.stringval));
+	{
+		List	   *schemas = schemas_of(after.stringval);
+
+		return !list_member_oid(schemas, InvalidOid) && equal(schemas_of(before.stringval), schemas);
+	}
 	/* Rails sets this at every login, and PgBouncer before 1.20 cannot keep it. */
 	return strcmp(name, "IntervalStyle") == 0 && !has_interval_columns();
 }

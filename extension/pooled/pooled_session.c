@@ -78,6 +78,7 @@ static bool may_have_state = true;
 
 /* The ErrorResponse of a failed COPY, until the client has ended that COPY. */
 static StringInfoData withheld_error;
+static CopyInput copy_input = COPY_INPUT_ENDED;
 
 static ProcessUtility_hook_type previous_utility;
 static object_access_hook_type previous_object_access;
@@ -226,7 +227,8 @@ put_error(const char *body, size_t length)
 
 	if (strcmp(pg_replica_error_field(body, length, PG_DIAG_SEVERITY_NONLOCALIZED), "ERROR") != 0)
 		return previous_methods->putmessage('E', body, length);
-	if (pg_replica_copy_is_open(routine))
+	copy_input = pg_replica_copy_input(routine);
+	if (copy_input == COPY_INPUT_OPEN)
 	{
 		appendBinaryStringInfo(&withheld_error, body, length);
 		return 0;
@@ -237,6 +239,24 @@ put_error(const char *body, size_t length)
 	appendStringInfo(&hinted, "%c%s%c", PG_DIAG_MESSAGE_HINT, hint, '\0');
 	appendBinaryStringInfo(&hinted, body, length);
 	return previous_methods->putmessage('E', hinted.data, hinted.len);
+}
+
+/* Leaves no rows that could arrive after PgBouncer has taken the session back. It keeps the session during a transaction. */
+static void
+finish_failed_copy(bool is_idle)
+{
+	if (copy_input == COPY_INPUT_OPEN)
+	{
+		pg_replica_discard_copy_data();
+		(void) previous_methods->putmessage('E', withheld_error.data, withheld_error.len);
+		resetStringInfo(&withheld_error);
+	}
+	else if (is_idle)
+		ereport(FATAL,
+				(errcode(ERRCODE_BAD_COPY_FILE_FORMAT),
+				 errmsg("terminating pooled connection because the header of a binary COPY is not valid"),
+				 errhint("Check the format of the file. To keep the connection after this error, run COPY in a transaction block.")));
+	copy_input = COPY_INPUT_ENDED;
 }
 
 static int
@@ -259,12 +279,8 @@ put_message(char type, const char *body, size_t length)
 			pg_replica_await_copy_data();
 			return result;
 		case 'Z':				/* ReadyForQuery */
-			if (withheld_error.len > 0)
-			{
-				pg_replica_discard_copy_data();
-				(void) previous_methods->putmessage('E', withheld_error.data, withheld_error.len);
-				resetStringInfo(&withheld_error);
-			}
+			if (copy_input != COPY_INPUT_ENDED)
+				finish_failed_copy(body[0] == 'I');
 			if (body[0] == 'I')
 				release_session();
 			break;
