@@ -7,7 +7,7 @@ import { appendFileSync, readFileSync } from "node:fs";
 import { after } from "node:test";
 import pg from "pg";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
-import { poolerPaths } from "../../../src/features/proxy/cli/directory/files.js";
+import { iniSetting, lookupPassword, poolerPaths } from "../../../src/features/proxy/cli/directory/files.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { queryValue, withTwoClients } from "../../clients/session-state.js";
 import { useCluster } from "../../harness/scenario.js";
@@ -177,9 +177,10 @@ scenario("a search_path survives whatever its spelling, or is refused", async (c
       await assert.rejects(client.query(sql), refusal(/cannot reset "search_path"/));
     assert.equal(await queryValue(client, "SELECT current_schema"), "ann");
   });
-  await withClient(old.config, (client) =>
-    assert.rejects(client.query("SET search_path = ann"), refusal(/search_path/)),
-  );
+  for (const path of ["ann", "not_yet_created, public"])
+    await withClient(old.config, (client) =>
+      assert.rejects(client.query(`SET search_path = ${path}`), refusal(/search_path/)),
+    );
 });
 
 scenario("a client that has set nothing follows a change of the role's defaults", async (cluster) => {
@@ -206,9 +207,9 @@ scenario("a PgBouncer that cannot keep IntervalStyle refuses it once the databas
 });
 
 /** Sends `rows`, and then more and the end once the server has aborted. With `late` null, ends the COPY at once. */
-async function copyIn(client: pg.Client, table: string, rows: string, late: (() => Promise<unknown>) | null) {
+async function copyIn(client: pg.Client, table: string, rows: string, late: (() => Promise<unknown>) | null, how = "") {
   const stream = client.connection as pg.Connection & { sendCopyFromChunk(chunk: Buffer): void; endCopyFrom(): void };
-  const result = runWith(client, `COPY ${table} FROM STDIN`, { handleCopyInResponse: () => {} }).catch(
+  const result = runWith(client, `COPY ${table} FROM STDIN ${how}`, { handleCopyInResponse: () => {} }).catch(
     ({ code }) => code,
   );
   await once(stream, "copyInResponse");
@@ -236,5 +237,46 @@ scenario("a failed COPY gives its server connection back, although its rows keep
       await second.query("SELECT");
     }
     await first.query("SELECT");
+  });
+});
+
+scenario("a COPY with a bad binary header gives its server connection back", async () => {
+  await onBoth(async (first, second) => {
+    const rows = "this is a text file, not a binary one\n";
+    const failed = () => once(first.connection, "errorMessage");
+    first.on("error", () => {});
+    await first.query("BEGIN");
+    assert.equal(await copyIn(first, "notes (id)", rows, failed, "BINARY"), "22P04");
+    await first.query("ROLLBACK");
+    assert.equal(await copyIn(first, "notes (id)", rows, failed, "BINARY"), "22P04");
+    await waitFor("the connection to be closed", () => first.connection.stream.destroyed);
+    await second.query("SELECT");
+  });
+});
+
+scenario("the lookup role runs nothing but SET in a query that begins with one", async (cluster) => {
+  const user = iniSetting(readFileSync(poolerPaths(recent.directory).config, "utf8"), "auth_user") ?? assert.fail();
+  const password = lookupPassword(recent.directory, user) ?? assert.fail();
+  await withClient({ ...recent.through(cluster.node("a").port), user, password }, async (client) => {
+    await client.query("SET search_path=ann, public;SET TimeZone='UTC';");
+    for (const sql of ["SELECT 1", "COMMIT", "DO 'BEGIN END'"])
+      await assert.rejects(client.query(`SET search_path=public;${sql};`), { code: "42501", message: /lookup role/ });
+  });
+});
+
+scenario("a role in session mode keeps its state, and that of the other roles is still refused", async (cluster) => {
+  // The older PgBouncer does not look up the password of a role in [users].
+  const { local, primary } = poolerPaths(recent.directory);
+  const setMode = async (role: string) => {
+    appendFileSync(local, `[users]\n${role} = pool_mode=session\n`);
+    await waitFor("the controller to read local.ini", () => readFileSync(primary, "utf8").includes(`'${role}'`));
+    await recent.restartPgbouncer();
+  };
+  await setMode("reports");
+  await withClient(recent.config, (client) => assert.rejects(client.query("SET ROLE pg_monitor"), refusal(/"role"/)));
+  await setMode(cluster.user);
+  await withClient(recent.config, async (client) => {
+    await client.query("SET ROLE pg_monitor");
+    assert.equal(await queryValue(client, "SELECT current_user"), "pg_monitor");
   });
 });

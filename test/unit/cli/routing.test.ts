@@ -106,7 +106,9 @@ test("PgBouncer's own reset is off only where the library is known to guard ever
   assert.deepEqual(policy("", false), [true, true]);
   assert.deepEqual(policy("[databases]\nother = host=db"), [true, true]);
   assert.deepEqual(policy("pool_mode = session"), [false, true]);
-  assert.deepEqual(policy("[users]\nreports = pool_mode=session"), [false, true]);
+  assert.deepEqual(policy("[users]\nreports = pool_mode=session"), [true, true]);
+  for (const role of ["'it''s'", "x".repeat(500)])
+    assert.deepEqual(policy(`[users]\n${role} = pool_mode=session`), [false, true]);
   assert.equal(sessionPolicy("", null, true).resetsAlways, true);
 });
 

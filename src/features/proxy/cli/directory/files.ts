@@ -169,16 +169,27 @@ export const serverTlsLines = /^server_tls_.*\n/gm;
  * @param version such as "1.18.0", or "" if it is not known
  * @param before the file's present text
  * @param tracksMore false while the server may not report `extraParameters`, which PgBouncer would then accept and ignore
+ * @param unreportedPid see `parseUnreportedPid`
  */
-export function versionIni(version = "", before = "", { resetsAlways = true, tracksMore = false } = {}): string {
+export function versionIni(
+  version = "",
+  before = "",
+  { resetsAlways = true, tracksMore = false, unreportedPid = 0 } = {},
+): string {
   const statements = /^1\.2[1-3]\./.test(version) ? "max_prepared_statements = 200\n" : "";
   const hasParameters = isAtLeast(version, "1.20") && (tracksMore || /^track_extra_parameters/m.test(before));
   const parameters = hasParameters ? `track_extra_parameters = ${extraParameters.join(", ")}\n` : "";
   const tls = before.match(serverTlsLines)?.join("") ?? "";
+  const note = unreportedPid > 0 ? `; Process ${unreportedPid} has served an earlier library.\n` : "";
   return `; Rewritten by "pg_replica proxy follow". Empty this file before going back to a PgBouncer before 1.21.
 server_reset_query = ${resetQuery(version)}
 server_reset_query_always = ${Number(resetsAlways)}
-${statements}${parameters}${tls}`;
+${note}${statements}${parameters}${tls}`;
+}
+
+/** The PgBouncer whose clients may lack the values of tracked parameters (see `needsReports`), or 0. */
+export function parseUnreportedPid(ini: string): number {
+  return Number(/^; Process (\d+) has served/m.exec(ini)?.[1] ?? 0);
 }
 
 /** Changes the text of version.ini so that PgBouncer resets a session after each transaction. */

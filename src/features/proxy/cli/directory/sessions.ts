@@ -21,7 +21,9 @@ export const extraParameters = [
   "statement_timeout",
 ];
 
-/** PgBouncer sends a connect_query of at most 500 bytes. */
+/** PgBouncer sends no longer connect_query. */
+const maxQueryLength = 500;
+/** Leaves room for the rest of that query. */
 const maxListLength = 330;
 
 export interface RunningPgbouncer {
@@ -32,7 +34,7 @@ export interface RunningPgbouncer {
 }
 
 export interface SessionPolicy {
-  /** Null if a pool may be in session mode, where clients keep their state. */
+  /** Null if any pool may be in session mode, where clients keep their state. */
   readonly connectQuery: string | null;
   /** True if PgBouncer must reset a session after each transaction. */
   readonly resetsAlways: boolean;
@@ -51,12 +53,11 @@ export function isAtLeast(version: string, wanted: string): boolean {
 export function sessionPolicy(ini: string, running: RunningPgbouncer | null, isGuarded: boolean): SessionPolicy {
   const lines = ini.replace(/^\s*[;#].*/gm, "");
   const last = (name: string) => [...lines.matchAll(new RegExp(`^ *${name} *=(.*)`, "gm"))].at(-1)?.[1]?.trim();
-  // In [users], a role can have a mode of its own.
-  if (last("pool_mode") === "session" || /=.*\bpool_mode *= *'?session/.test(lines))
-    return { connectQuery: null, resetsAlways: true };
+  if (last("pool_mode") === "session") return { connectQuery: null, resetsAlways: true };
+  const sessionRoles = rolesInSessionMode(lines);
   // The databases of local.ini have no such connect_query.
   const hasOwnDatabases = (lines.match(/^\s*\[databases\]/gm)?.length ?? 0) > 1;
-  const resetsAlways = !isGuarded || running === null || hasOwnDatabases;
+  const resetsAlways = !isGuarded || running === null || hasOwnDatabases || sessionRoles.length > 0;
   const { version = "", extraParameters = last("track_extra_parameters") ?? "" } = running ?? {};
   const tracksStatements = isAtLeast(version, "1.21") && last("max_prepared_statements") !== "0";
   const kept = new Set([
@@ -67,12 +68,35 @@ export function sessionPolicy(ini: string, running: RunningPgbouncer | null, isG
     ...extraParameters.split(/[\s,]+/).filter((name) => /^\w+$/.test(name)),
   ]);
   const list = `${[...kept].join()},`.slice(0, maxListLength).replace(/,\w*$/, "");
+  if (sessionRoles.length > 0) return { connectQuery: markExcept(sessionRoles, list), resetsAlways };
   // Before 1.22, PgBouncer does not restore an empty name, so a client without one would get the previous client's.
   const name = resetsAlways || isAtLeast(version, "1.22") ? "" : "SET application_name = pooled; ";
   const mark = `${name}SET pg_replica.pooler_keeps = '${list}'`;
   // With an earlier library, the cast fails if the SET has not, so no session is left without a reset.
   const strictly = `${prefix} ${mark}; SELECT pg_catalog.current_setting('pg_replica.pooler_keeps')::boolean`;
   return { connectQuery: resetsAlways ? mark : strictly, resetsAlways };
+}
+
+/** In [users], a role can have a mode of its own. */
+function rolesInSessionMode(ini: string): string[] {
+  const sections = ini.split(/^\s*(?=\[)/m).filter((section) => section.startsWith("[users]"));
+  const entries = sections.join("\n").matchAll(/^\s*(.*?)\s*=.*\bpool_mode\s*=\s*'?session/gim);
+  return [...entries].map(([, role = ""]) => role);
+}
+
+/** Marks the sessions of all other roles. Returns null if a name would need quoting, or the names do not fit. */
+function markExcept(roles: readonly string[], list: string): string | null {
+  const names = roles.map((role) => `'${role}'`).join();
+  const query = `SELECT pg_catalog.set_config('pg_replica.pooler_keeps', '${list}', false) WHERE session_user NOT IN (${names})`;
+  return roles.every((role) => /^[\w.@-]+$/.test(role)) && query.length <= maxQueryLength ? query : null;
+}
+
+/**
+ * True if PgBouncer tracks a parameter that an earlier library does not report. A client that logs in meanwhile gets no value
+ * for it. Unless PgBouncer resets each session, that client later runs with the value of the previous one.
+ */
+export function needsReports({ version, extraParameters }: RunningPgbouncer): boolean {
+  return isAtLeast(version, "1.26") || !/^(IntervalStyle)?$/i.test(extraParameters);
 }
 
 /**

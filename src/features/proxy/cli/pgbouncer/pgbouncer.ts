@@ -5,6 +5,7 @@ import type { PoolerGoal, PoolerReport, RouteNode, ServerAddress } from "../../s
 import {
   noPrimaryIni,
   parsePrimaryIni,
+  parseUnreportedPid,
   poolerPaths,
   primaryIni,
   readIni,
@@ -16,7 +17,7 @@ import {
 } from "../directory/files.js";
 import { poolerHba } from "../directory/hba.js";
 import { Renewals } from "../directory/renewals.js";
-import { type RunningPgbouncer, sessionPolicy } from "../directory/sessions.js";
+import { needsReports, type RunningPgbouncer, sessionPolicy } from "../directory/sessions.js";
 import type { IsGone } from "../nodes/lost-servers.js";
 import { Pinger } from "../nodes/ping.js";
 import { Watchdog } from "../processes/watchdog.js";
@@ -57,9 +58,9 @@ export class Pooler {
   #hasRefused = false;
   /** Null while an agent tells the state of the target. */
   #pinger: Pinger | null = null;
-  #running: RunningPgbouncer | null = null;
-  /** The nodes whose library guarded pooled sessions when they were last heard. */
-  readonly #guardedNodes = new Set<string>();
+  #running: (RunningPgbouncer & { readonly pid: number }) | null = null;
+  /** Whether each node's library guarded pooled sessions when the node was last heard. */
+  readonly #guardsPools = new Map<string, boolean>();
 
   constructor(directory: string, port: number, log: (text: string) => void, isGone: IsGone = () => false) {
     this.#isGone = isGone;
@@ -84,8 +85,7 @@ export class Pooler {
   }
 
   heard({ name, guardsPools }: RouteNode): void {
-    if (guardsPools) this.#guardedNodes.add(name);
-    else this.#guardedNodes.delete(name);
+    this.#guardsPools.set(name, guardsPools === true);
   }
 
   /** Makes the next `converge` have PgBouncer read its files again. */
@@ -163,7 +163,8 @@ export class Pooler {
     await this.#console.connect();
     if (this.#state === "unknown") {
       const [version, settings] = [await this.#console.version(), await this.#console.settings()];
-      this.#running = { version, extraParameters: settings.track_extra_parameters ?? "" };
+      const pid = Number(readFileIfThere(this.#paths.pid));
+      this.#running = { version, extraParameters: settings.track_extra_parameters ?? "", pid };
       this.#writeTarget(parsePrimaryIni(this.#target), this.#primary?.name);
       this.#renewals.watchLocalFiles(settings);
     }
@@ -217,11 +218,16 @@ export class Pooler {
    */
   #writeTarget(server: Omit<ServerAddress, "name"> | null, node = ""): void {
     const { primary, version } = this.#paths;
-    const isGuarded = server !== null && this.#guardedNodes.has(node);
-    const { connectQuery, resetsAlways } = sessionPolicy(readIni(this.#directory), this.#running, isGuarded);
+    const running = this.#running;
+    const isGuarded = server !== null && this.#guardsPools.get(node) === true;
     const before = readFileIfThere(version) ?? "";
-    const after = this.#running
-      ? versionIni(this.#running.version, before, { resetsAlways, tracksMore: isGuarded })
+    const servesEarlierLibrary = this.#guardsPools.get(node) === false;
+    const lacksReports =
+      running !== null && needsReports(running) && (servesEarlierLibrary || parseUnreportedPid(before) === running.pid);
+    const unreportedPid = lacksReports ? running.pid : 0;
+    const { connectQuery, resetsAlways } = sessionPolicy(readIni(this.#directory), running, isGuarded && !lacksReports);
+    const after = running
+      ? versionIni(running.version, before, { resetsAlways, tracksMore: isGuarded, unreportedPid })
       : withOwnReset(before);
     if (resetsAlways && updateIfThere(version, after)) this.#mustReload = true;
     if (server !== null && writeIfChanged(primary, primaryIni(server, connectQuery))) this.#mustReload = true;

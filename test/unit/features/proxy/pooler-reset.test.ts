@@ -1,0 +1,42 @@
+// When the controller lets PgBouncer do without its own reset.
+import assert from "node:assert/strict";
+import { mkdtempDisposableSync, readFileSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { iniSetting, poolerPaths, versionIni } from "../../../../src/features/proxy/cli/directory/files.js";
+import { AdminConsole } from "../../../../src/features/proxy/cli/pgbouncer/console.js";
+import { Pooler } from "../../../../src/features/proxy/cli/pgbouncer/pgbouncer.js";
+import { Watchdog } from "../../../../src/features/proxy/cli/processes/watchdog.js";
+import type { PoolerGoal, RouteNode } from "../../../../src/features/proxy/state/route.js";
+
+test("a PgBouncer that has tracked more than an earlier library reports keeps its reset until it restarts", async (t) => {
+  using directory = mkdtempDisposableSync(join(tmpdir(), "pooler-"));
+  const paths = poolerPaths(directory.path);
+  let tracked = "";
+  for (const method of ["connect", "finishLogins", "pause", "resume", "isPointedAt", "closeBusyServers"] as const)
+    t.mock.method(AdminConsole.prototype, method, async () => {});
+  t.mock.method(AdminConsole.prototype, "version", async () => "1.24.1");
+  t.mock.method(AdminConsole.prototype, "settings", async () => ({ track_extra_parameters: tracked }));
+  t.mock.method(Watchdog.prototype, "arm", async () => {});
+  writeFileSync(paths.version, versionIni());
+
+  /** Starts a controller, and returns server_reset_query_always once that serves the primary. */
+  async function resetAfterStart(pgbouncerPid: number, guardsPools: boolean) {
+    writeFileSync(paths.pid, `${pgbouncerPid}\n`);
+    const primary = { name: "a", host: "db1", port: 5432 };
+    const pooler = new Pooler(directory.path, 6432, () => {});
+    pooler.heard({ name: "a", ...(guardsPools && { guardsPools }) } as RouteNode);
+    await pooler.converge({ primary, paused: false, isConfirmed: true } as PoolerGoal, primary);
+    return iniSetting(readFileSync(paths.version, "utf8"), "server_reset_query_always");
+  }
+
+  tracked = "IntervalStyle";
+  assert.equal(await resetAfterStart(100, false), "1");
+  assert.equal(await resetAfterStart(100, true), "0");
+
+  tracked = "IntervalStyle, search_path";
+  assert.equal(await resetAfterStart(200, false), "1");
+  for (const _ of [1, 2]) assert.equal(await resetAfterStart(200, true), "1");
+  assert.equal(await resetAfterStart(300, true), "0");
+});
