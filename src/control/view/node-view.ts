@@ -25,7 +25,7 @@ export interface NodeView {
   /** From the cluster configuration. */
   readonly clusterName?: string;
   readonly configVersion?: number;
-  /** `ControlState.protocol`. The command of 0.10.0 plans a rolling restart by it. */
+  /** `ControlState.protocol`, which tells a command whether every member has been upgraded. */
   readonly protocol?: number;
   readonly systemIdentifier: string | null;
   /** Present after a restore or an upgrade. */

@@ -297,6 +297,7 @@ export class Poolers {
       status,
       outlook: this.#outlook(),
       ...(state.durability.inForce !== null && { isQuorum: true }),
+      ...((state.protocol ?? 0) >= 7 && { isUpgraded: true }),
       ...(pause && { holdMs: pause.holdMs }),
       primary: holder === undefined ? null : serverAddress(holder),
       agents: state.members.flatMap((member) => agentUrl(member) ?? []),

@@ -57,6 +57,8 @@ export interface Route {
   readonly holdMs?: Millis | undefined;
   /** Set while quorum mode is in force. Only a controller of 0.9.0 reads it. */
   readonly isQuorum?: boolean | undefined;
+  /** Set once no member runs 0.10.0, whose library does not guard pooled sessions. */
+  readonly isUpgraded?: boolean | undefined;
   /** Absent in 0.9.0. */
   readonly outlook?: Outlook | undefined;
   readonly primary: ServerAddress | null;

@@ -8,6 +8,7 @@ import { iniSetting, poolerPaths, versionIni } from "../../../../src/features/pr
 import { AdminConsole } from "../../../../src/features/proxy/cli/pgbouncer/console.js";
 import { Pooler } from "../../../../src/features/proxy/cli/pgbouncer/pgbouncer.js";
 import { Watchdog } from "../../../../src/features/proxy/cli/processes/watchdog.js";
+import { readInputs, writeDirectory } from "../../../../src/features/proxy/cli/setup/generate.js";
 import type { PoolerGoal, RouteNode } from "../../../../src/features/proxy/state/route.js";
 
 test("a PgBouncer that has tracked more than an earlier library reports keeps its reset until it restarts", async (t) => {
@@ -39,4 +40,19 @@ test("a PgBouncer that has tracked more than an earlier library reports keeps it
   assert.equal(await resetAfterStart(200, false), "1");
   for (const _ of [1, 2]) assert.equal(await resetAfterStart(200, true), "1");
   assert.equal(await resetAfterStart(300, true), "0");
+});
+
+test("a new proxy tracks search_path only once no member has the earlier library", (t) => {
+  using root = mkdtempDisposableSync(join(tmpdir(), "pooler-"));
+  writeFileSync(join(root.path, "pgbouncer"), "#!/bin/sh\necho PgBouncer 1.24.1\n", { mode: 0o755 });
+  const { PATH } = process.env;
+  t.after(() => Object.assign(process.env, { PATH }));
+  process.env.PATH = `${root.path}:${PATH}`;
+  for (const isUpgraded of [false, true]) {
+    const directory = join(root.path, String(isUpgraded));
+    const inputs = readInputs({ directory, bind: "127.0.0.1", port: 6432, poolMode: "transaction" });
+    const cluster = { primary: { name: "a", host: "a", port: 5432 }, agents: ["http://a:8008"], isUpgraded };
+    writeDirectory(inputs, { key: "pgrp_0123456789abcdef_secret", password: "secret" }, cluster);
+    assert.equal(readFileSync(poolerPaths(directory).version, "utf8").includes("search_path"), isUpgraded);
+  }
 });

@@ -32,6 +32,7 @@ const routeSchema = v.object({
   token: v.object({ term: v.number(), index: v.number() }),
   applied: v.number(),
   fromHolder: v.boolean(),
+  isUpgraded: v.optional(v.boolean()),
   // A later release may have other outlooks.
   outlook: v.fallback(v.optional(v.picklist(outlooks)), undefined),
   status: v.picklist(["open", "drain", "hold"]),

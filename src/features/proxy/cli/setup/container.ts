@@ -46,6 +46,7 @@ interface Identity {
 
 interface Found extends Pick<ProxyToken, "trust"> {
   readonly primary: ServerAddress;
+  readonly isUpgraded: boolean;
 }
 
 interface Access extends Pick<ProxyToken, "key" | "password" | "agents" | "ca" | "trust"> {
@@ -68,8 +69,8 @@ export async function runContainerPooler(options: ContainerOptions, terminal: Te
   const agents = nodeAddress === undefined ? access.agents : movedAgents(access.agents, nodeAddress);
   const inputs = { ...given, ca: given.ca ?? ca };
   const controller = { port, key, agents, ca: inputs.ca, trust: access.trust };
-  const { primary, trust } = await waitForCluster(() => findServer(controller), terminal);
-  writeDirectory(inputs, { ...access, trust }, { primary, agents, isReplaceable: true });
+  const { primary, trust, isUpgraded } = await waitForCluster(() => findServer(controller), terminal);
+  writeDirectory(inputs, { ...access, trust }, { primary, agents, isUpgraded, isReplaceable: true });
   replaceFileDurably(poolerPaths(options.directory).local, local);
   if (proxy !== null) writeProxySettings(options.directory, proxy);
   for (const line of vulnerabilityNotice(pgbouncerVersion(findProgram("pgbouncer")), options.poolMode))
@@ -77,9 +78,9 @@ export async function runContainerPooler(options: ContainerOptions, terminal: Te
 }
 
 async function findPrimary(controller: ControllerSettings): Promise<Found> {
-  const { primary, trust } = await findRoute(controller);
+  const { primary, trust, isUpgraded = false } = await findRoute(controller);
   if (primary === null) throw new Error("it has no primary");
-  return { primary, trust: controller.trust && (trust ?? controller.trust) };
+  return { primary, isUpgraded, trust: controller.trust && (trust ?? controller.trust) };
 }
 
 /** @throws Error with the reason to wait */
@@ -102,7 +103,7 @@ function fromJoinSecret({ user, allUsers, directory }: ContainerOptions, ca: str
   const findServer = async (controller: ControllerSettings): Promise<Found> => {
     const known = await trustByJoinSecret(visitor);
     try {
-      const { primary, trust } = await findPrimary({ ...controller, trust: known });
+      const { primary, trust, isUpgraded } = await findPrimary({ ...controller, trust: known });
       const login = {
         user: identity.role,
         password: identity.password,
@@ -112,7 +113,7 @@ function fromJoinSecret({ user, allUsers, directory }: ContainerOptions, ca: str
       const refusal = await logIn(primary, login);
       // The role need not have access to this database.
       if (refusal?.reason === "unreachable" || mayBeUnregistered(refusal)) throw refusal;
-      return { primary, trust };
+      return { primary, trust, isUpgraded };
     } catch (error) {
       if (isRegistered || !mayBeUnregistered(error)) throw error;
     }

@@ -56,7 +56,7 @@ export async function writeProxyDirectory(request: DirectoryRequest): Promise<Wr
     [config, users, cert, serverCa, clusterCa, version].map((file) => readFileIfThere(file)).join();
   const before = contents();
   const leftOver = readPendingChanges(directory);
-  const { inputs, credentials, primary, agents, isGuarded } = settings.hasToken
+  const { inputs, credentials, primary, agents, isGuarded, isUpgraded } = settings.hasToken
     ? await fromToken(request)
     : await registerOnNode(await findAgent(request.flags), optionsOf(request), settings.user);
   const { key } = credentials;
@@ -68,7 +68,7 @@ export async function writeProxyDirectory(request: DirectoryRequest): Promise<Wr
   if (request.isMove) pending.haproxy = "restart";
   // After an interruption, the next run cannot tell which files have changed. No proxy has read a new directory yet.
   if (inputs.before !== null) savePendingChanges(directory, { ...pending, pgbouncer: pending.pgbouncer ?? "reload" });
-  writeDirectory(inputs, credentials, { primary, agents, isGuarded });
+  writeDirectory(inputs, credentials, { primary, agents, isGuarded, isUpgraded });
   if (contents() !== before) pending.pgbouncer ??= "reload";
   if (inputs.before !== null) savePendingChanges(directory, pending);
   writeProxySettings(directory, settings);
@@ -106,7 +106,8 @@ async function fromToken(request: DirectoryRequest) {
   // The CA may have been rotated since the token was made.
   const credentials = { ...token, trust: trust && (found.trust ?? trust), warnings: [] };
   const isGuarded = "fromHolder" in found && found.fromHolder && found.node?.guardsPools === true;
-  return { inputs, credentials, primary: found.primary, agents: [...found.agents], isGuarded };
+  const isUpgraded = "isUpgraded" in found && found.isUpgraded === true;
+  return { inputs, credentials, primary: found.primary, agents: [...found.agents], isGuarded, isUpgraded };
 }
 
 function checkContainers({ containers = [] }: ProxySettings, agents: readonly string[]): string[] {

@@ -63,18 +63,23 @@ export function readInputs(options: InputOptions, leaseMs = assumedLeaseMs) {
   return { layout, serverCa, tls, before, sources, ca: ca ?? before?.ca };
 }
 
-/** `isGuarded` is true if the primary has said that its library guards pooled sessions. */
+/** What the cluster has said about its libraries. Both are false if it has not answered. */
+interface Guards {
+  /** The primary guards pooled sessions. */
+  readonly isGuarded?: boolean;
+  /** See `Route.isUpgraded`. */
+  readonly isUpgraded?: boolean;
+}
+
 export function writeDirectory(
   { layout, serverCa, tls, before, sources, ca }: Inputs,
   { key, password, trust: offered }: Credentials,
   {
     primary,
     isGuarded = false,
+    isUpgraded = false,
     ...controller
-  }: { readonly primary: ServerAddress | null; readonly isGuarded?: boolean } & Pick<
-    ControllerSettings,
-    "agents" | "isReplaceable"
-  >,
+  }: { readonly primary: ServerAddress | null } & Guards & Pick<ControllerSettings, "agents" | "isReplaceable">,
 ): void {
   const paths = poolerPaths(layout.directory);
   createDirectory(layout.directory);
@@ -89,7 +94,7 @@ export function writeDirectory(
   }
   if (serverCa !== undefined) replaceFileDurably(paths.serverCa, serverCa);
   if (key !== before?.key || !existsSync(paths.primary))
-    writeFirstTarget(layout, primary, isGuarded && before === null);
+    writeFirstTarget(layout, primary, { isGuarded: isGuarded && before === null, isUpgraded });
   if (!existsSync(paths.version)) replaceFileDurably(paths.version, versionIni());
   if (!existsSync(paths.local)) replaceFileDurably(paths.local, emptyLocalIni);
   saveSources(layout.directory, sources);
@@ -101,13 +106,18 @@ export function writeDirectory(
 
 /**
  * Writes version.ini and primary.ini for the installed PgBouncer, which may start before the controller does. It reads the parameters
- * that it is to track only then.
+ * that it is to track only then. With an earlier library, tracking search_path would expose the lookup role (CVE-2025-12819).
  */
-function writeFirstTarget({ directory, poolMode }: PoolerLayout, primary: ServerAddress | null, isGuarded: boolean) {
+function writeFirstTarget(
+  { directory, poolMode }: PoolerLayout,
+  primary: ServerAddress | null,
+  { isGuarded, isUpgraded }: Required<Guards>,
+) {
   const paths = poolerPaths(directory);
   const version = pgbouncerVersion(findProgram("pgbouncer")) ?? "";
   const before = readFileIfThere(paths.version) ?? "";
-  const text = (resetsAlways: boolean) => versionIni(version, before, { resetsAlways, tracksMore: before === "" });
+  const text = (resetsAlways: boolean) =>
+    versionIni(version, before, { resetsAlways, tracksMore: isUpgraded && before === "" });
   const ini = [`pool_mode = ${poolMode}`, text(true), readFileIfThere(paths.local)].join("\n");
   const expected = { version, extraParameters: iniSetting(ini, "track_extra_parameters") ?? "" };
   const { connectQuery, resetsAlways } = sessionPolicy(ini, expected, isGuarded && version !== "");
@@ -117,7 +127,7 @@ function writeFirstTarget({ directory, poolMode }: PoolerLayout, primary: Server
 
 /** Gets what `writeDirectory` needs from a node, and registers the directory's key. */
 export async function registerOnNode(agent: AgentClient, options: InputOptions, users: readonly string[]) {
-  const { primary, agents, leaseMs } = await readCluster(agent);
+  const { primary, agents, leaseMs, isUpgraded } = await readCluster(agent);
   const inputs = readInputs(options, leaseMs);
   const { directory, verifiesServers } = inputs.layout;
   // Either may fail, and must do so before a key is registered.
@@ -125,7 +135,7 @@ export async function registerOnNode(agent: AgentClient, options: InputOptions, 
   createDirectory(directory);
   const serverCa = verifiesServers ? resolve(options.serverCa ?? poolerPaths(directory).serverCa) : undefined;
   const credentials = await obtainCredentials(agent, { directory, users, primary, key: inputs.before?.key, serverCa });
-  return { inputs, credentials, primary, agents, isGuarded: false };
+  return { inputs, credentials, primary, agents, isGuarded: false, isUpgraded };
 }
 
 export function requireOwnDirectory(directory: string): void {
@@ -144,7 +154,7 @@ function createDirectory(directory: string): void {
 }
 
 export async function readCluster(agent: AgentClient) {
-  const { members, primary: name, leaseMs, standbyCluster } = await readInformedView(agent);
+  const { members, primary: name, leaseMs, standbyCluster, protocol = 0 } = await readInformedView(agent);
   if (standbyCluster !== undefined) {
     const hint = 'Run this command after "pg_replica promote-cluster".';
     throw new CliError("no-primary", "a standby cluster cannot register a proxy", hint, exitCodes.failed);
@@ -156,7 +166,8 @@ export async function readCluster(agent: AgentClient) {
     const message = `node "${closed.name}" has no HTTP endpoint for the proxy to follow`;
     throw new CliError("no-http", message, "Set pg_replica.http_port on every node.");
   }
-  return { primary, leaseMs, agents: members.flatMap(({ apiUrl }) => apiUrl?.replace(/\/patroni$/, "") ?? []) };
+  const agents = members.flatMap(({ apiUrl }) => apiUrl?.replace(/\/patroni$/, "") ?? []);
+  return { primary, leaseMs, agents, isUpgraded: protocol >= 7 };
 }
 
 function readPem(file: string, option: string, parse: (text: string) => unknown): string {
