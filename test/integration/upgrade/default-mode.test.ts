@@ -5,11 +5,9 @@ import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { after } from "node:test";
-import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { settle } from "../../support/checks.js";
-import { succeed } from "../../support/commands.js";
 import { Load } from "../../support/load.js";
 import { waitForQuorumSet } from "../../support/quorum.js";
 import { buildRelease, currentBuild, Installation } from "./installation.js";
@@ -29,28 +27,23 @@ const { scenario } = useCluster(
 );
 after(() => rm(directory, { recursive: true, force: true }));
 
-async function upgrade(cluster: DemoCluster, name: string): Promise<void> {
-  await cluster.node(name).stopService();
-  await installation(name).install(currentBuild);
-  cluster.node(name).startHost();
-  await cluster.waitForHealthy();
-}
-
-scenario("the mode changes with the last node, and no write fails", async (cluster) => {
-  await upgrade(cluster, "b");
-  await succeed(cluster, "b", "switchover", "--candidate", "b", "--yes");
-  await cluster.waitForHealthy();
-  await upgrade(cluster, "a");
-  assert.equal((await cluster.node("b").view()).synchronous, "async");
+scenario("the mode changes when the last node has started, and no write fails", async (cluster) => {
+  for (const name of ["c", "b", "a"]) {
+    await cluster.node(name).stopService();
+    await installation(name).install(currentBuild);
+  }
+  for (const name of ["a", "b"]) cluster.node(name).startHost();
+  const primary = await cluster.waitForPrimary(["a", "b"]);
+  assert.equal((await primary.view()).synchronous, "async");
 
   const load = await Load.start(cluster);
   try {
-    await load.waitForSession("b", performance.now());
-    await upgrade(cluster, "c");
+    await load.waitForSession(primary.name, performance.now());
+    cluster.node("c").startHost();
     await waitForQuorumSet(cluster, 1, 2);
-    await load.waitForSession("b", performance.now());
+    await load.waitForSession(primary.name, performance.now());
     await settle(load, "none");
-    const { refused, breaks, indeterminate } = load.session("b");
+    const { refused, breaks, indeterminate } = load.session(primary.name);
     assert.deepEqual({ refused, breaks, indeterminate }, { refused: [], breaks: 0, indeterminate: [] });
   } finally {
     await load.stop();
