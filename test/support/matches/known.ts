@@ -207,6 +207,7 @@ export const otherMessages: Readonly<Record<string, readonly string[]>> = {
     "CN=pg_replica CA",
     "commits that the upstream made after",
     "drain timed out",
+    "has served",
     "exited with status 124",
     "exited with status 126",
     "exited with status 127",
