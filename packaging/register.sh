@@ -10,6 +10,8 @@ bindir="@BINDIR@"
 share="@AGENT_DIR@"
 unit_dir=/usr/lib/systemd/system
 units="@UNITS@"
+pgbouncer="@PKGLIBDIR@/pg_replica_pgbouncer/pgbouncer"
+pgbouncer_version="@PGBOUNCER_VERSION@"
 marker="# Copied from $share and replaced at each upgrade. Use \"systemctl edit\" to make changes."
 version=${bindir%/bin}
 listing=/etc/postgresql/${version##*/}/pg_replica/postgresql.conf
@@ -19,6 +21,14 @@ has_systemd() { [ -d /run/systemd/system ]; }
 
 provides_unit() { [ "$(head -n 1 "$unit_dir/$1" 2>/dev/null)" = "$marker" ]; }
 
+# Of several packages, the one with the newest PgBouncer provides it. Version 1.26.2 has the priority 12602.
+add_pgbouncer() {
+  [ -n "$pgbouncer_version" ] || return 0
+  mkdir -p /usr/libexec/pg_replica
+  update-alternatives --install /usr/libexec/pg_replica/pgbouncer pg_replica-pgbouncer "$pgbouncer" \
+    "$(echo "$pgbouncer_version" | { IFS=. read -r major minor patch; echo $((major * 10000 + minor * 100 + patch)); })"
+}
+
 add() {
   mkdir -p "$unit_dir" /usr/share/man/man1 /usr/share/bash-completion/completions "@ZSH_DIR@" /usr/share/fish/vendor_completions.d
   update-alternatives --install /usr/bin/pg_replica pg_replica "$bindir/pg_replica" @PRIORITY@ \
@@ -26,9 +36,10 @@ add() {
     --slave /usr/share/bash-completion/completions/pg_replica pg_replica.bash "$share/completion.bash" \
     --slave "@ZSH_DIR@/_pg_replica" pg_replica.zsh "$share/completion.zsh" \
     --slave /usr/share/fish/vendor_completions.d/pg_replica.fish pg_replica.fish "$share/completion.fish"
+  add_pgbouncer
   # Commands only start more slowly without this cache.
   "$bindir/pg_replica" --write-code-cache || true
-  # A proxy's units may run commands of an earlier release.
+  # A proxy's units may run commands of an earlier release, or an older PgBouncer.
   "$bindir/pg_replica" proxy migrate || echo "Run \"pg_replica proxy setup\" to repair the proxies' units." >&2
   # The units are copies, because "systemctl enable" would resolve a link and bind the service to this package.
   for unit in $units; do
@@ -79,6 +90,7 @@ remove() {
   rename_listing "$listing" "$listing.unlisted"
   rm -f "$share/launcher.cache"
   update-alternatives --remove pg_replica "$bindir/pg_replica"
+  if [ -n "$pgbouncer_version" ]; then update-alternatives --remove pg_replica-pgbouncer "$pgbouncer"; fi
   for unit in $units; do
     if has_systemd; then stop_if_ours "$unit"; fi
     if provides_unit "$unit"; then rm "$unit_dir/$unit"; fi

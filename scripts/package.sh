@@ -1,18 +1,22 @@
 #!/usr/bin/env bash
-# Builds packages that include Node.js, and prints their paths. Without options, those are the nodes' .deb and .rpm.
+# Builds packages that include Node.js, and for Debian also PgBouncer, and prints their paths.
+# Without options, those are the nodes' .deb and .rpm.
 #   --cluster        build what machines like this one need: a package for the nodes and one for the applications' hosts,
 #                    in this system's format, with its release in their revision
 #   --pg MAJOR       PostgreSQL version (default: that of PG_CONFIG, else the installed one, else the one that apt prefers)
 #   --proxy          build only the package for an application's host, which needs no server
 #   --format FORMAT  deb, rpm or both (default: both, or deb with --cluster; rpm on a system without dpkg)
 #   --runtime DIR    include the Node.js at DIR/bin/node (default: download the pinned official build)
+#   --pgbouncer DEB  include the PgBouncer of this Debian package (default: download the PostgreSQL project's)
 #   --release N      package revision; raise it when you rebuild a version (default: 1)
 #   --output DIR     where to put the packages (default: dist)
 #   --fast           do not compress
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
+source scripts/lib/private-apt.sh
+source scripts/lib/pgbouncer.sh
 
-wanted_major="" runtime="" release=1 output=$PWD/dist fast=false is_for_cluster=false kinds=() formats=()
+wanted_major="" runtime="" pgbouncer="" release=1 output=$PWD/dist fast=false is_for_cluster=false kinds=() formats=()
 proxy_prefix=/usr/lib/pg_replica-proxy
 # The values for @KEY@ in the templates.
 declare -A values
@@ -25,7 +29,7 @@ parse_options() {
       --fast) fast=true; shift; continue ;;
       --cluster) is_for_cluster=true; shift; continue ;;
       --proxy) kinds=(proxy); shift; continue ;;
-      --pg | --format | --runtime | --release | --output) [ -n "${2:-}" ] || die "option $1 needs a value" ;;
+      --pg | --format | --runtime | --pgbouncer | --release | --output) [ -n "${2:-}" ] || die "option $1 needs a value" ;;
       *) die "unrecognized argument \"$1\"" "Try scripts/package.sh --help." ;;
     esac
     case $1 in
@@ -34,6 +38,7 @@ parse_options() {
         [[ $2 =~ ^(deb|rpm|both)$ ]] || die "invalid format \"$2\"" "Use deb, rpm or both."
         if [ "$2" = both ]; then formats=(deb rpm); else formats=("$2"); fi ;;
       --runtime) runtime=$(absolute "$2") ;;
+      --pgbouncer) pgbouncer=$(absolute "$2"); check_pgbouncer "$pgbouncer" ;;
       --release) [[ $2 =~ ^[0-9][0-9a-z.+~]*$ ]] || die "invalid release \"$2\"" "Use a number, such as 2."; release=$2 ;;
       --output) output=$(absolute "$2") ;;
     esac
@@ -84,6 +89,15 @@ copy_runtime() {
     esac
   done
   [ -f "$work/runtime/licences/nodejs/LICENSE" ] || die "the Node.js in \"$runtime\" has no LICENSE file" "$hint"
+}
+
+# A machine that cannot reach PGDG can still build packages. "proxy setup" then names the faults of the PgBouncer that it finds.
+find_pgbouncer() {
+  pgbouncer_version="" pgbouncer_depends=""
+  [[ ${formats[*]} == *deb* ]] || return 0
+  if [ -n "$pgbouncer" ] || pgbouncer=$(download_pgbouncer); then unpack_pgbouncer "$pgbouncer"; return; fi
+  warn "could not download PgBouncer $oldest_pgbouncer or later, so these packages use the distribution's, which may let a client act as another role" \
+    "Set PGDG_MIRROR to a mirror of apt.postgresql.org, or give --pgbouncer a package from there."
 }
 
 # Installing the headers would also install a server, and 1 GB of LLVM that this build does not use.
@@ -143,6 +157,12 @@ stage() {
   local root=$1 share=$1$4/pg_replica doc=$1/usr/share/doc/$2 shell
   values+=([NAME]=$2 [BINDIR]=$3/bin [PKGLIBDIR]=$3/lib [DATADIR]=$4 [AGENT_DIR]=$4/pg_replica [ZSH_DIR]=$6)
   "stage_$kind" "$root" "$3" "$4" "$5"
+  values[PGBOUNCER_VERSION]=""
+  if [ "$format" = deb ] && [ -n "$pgbouncer_version" ]; then
+    values[PGBOUNCER_VERSION]=$pgbouncer_version
+    install -D -t "$root$3/lib/pg_replica_pgbouncer" "$work/pgbouncer/usr/sbin/pgbouncer"
+    install -D -m 644 "$work/pgbouncer/usr/share/doc/pgbouncer/copyright" "$doc/copyright.pgbouncer"
+  fi
   fill packaging/register.sh >"$root$3/lib/pg_replica_register"
   chmod +x "$root$3/lib/pg_replica_register"
   generate man | gzip -9n >"$share/pg_replica.1.gz"
@@ -167,12 +187,14 @@ build_deb() {
   local prefix=/usr/lib/postgresql/$pg_major datadir=/usr/share/postgresql/$pg_major control=control
   if [ "$kind" = proxy ]; then name=pg-replica-proxy prefix=$proxy_prefix datadir=$proxy_prefix/share control=proxy.control; fi
   stage "$root" "$name" "$prefix" "$datadir" /var/lib/postgresql /usr/share/zsh/vendor-completions
-  values+=([ARCHITECTURE]=$(dpkg --print-architecture) [SIZE]=$(du -sk "$root" | cut -f1) [MORE_DEPENDS]=${needs_libatomic:+, libatomic1})
+  values+=([ARCHITECTURE]=$(dpkg --print-architecture) [SIZE]=$(du -sk "$root" | cut -f1) [MORE_DEPENDS]=${needs_libatomic:+, libatomic1}$pgbouncer_depends)
+  values[PGBOUNCER]=""
+  [ -n "$pgbouncer_version" ] || values[PGBOUNCER]=", pgbouncer (>= 1.18)"
   read -r codename suffix < <(distribution)
   if "$is_for_cluster" && [[ $release =~ ^[0-9]+$ ]]; then revision+=$suffix; fi
   values+=([RELEASE]=$revision [SUITE]=$codename)
   mkdir "$root/DEBIAN"
-  fill "packaging/debian/$control" | grep -v '^#' >"$root/DEBIAN/control"
+  fill "packaging/debian/$control" | grep -vE '^#|: $' >"$root/DEBIAN/control"
   for script in postinst prerm; do
     fill "packaging/debian/$script" >"$root/DEBIAN/$script"
     chmod +x "$root/DEBIAN/$script"
@@ -227,6 +249,7 @@ trap 'rm -rf "$work"' EXIT
 values+=([MAJOR]=$pg_major [VERSION]=$(node -p 'require("./package.json").version'))
 "$has_server" || unpack_headers
 copy_runtime
+find_pgbouncer
 # npm's "prepare" step would bundle the programs here, and the build does that in its copy.
 install_npm_packages --ignore-scripts
 build

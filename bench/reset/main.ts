@@ -5,7 +5,7 @@ import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { findBindir } from "../../src/cli/node/bindir.js";
 import { poolerPaths } from "../../src/features/proxy/cli/directory/files.js";
 import { pgbouncerVersion } from "../../src/features/proxy/cli/processes/pgbouncer.js";
-import { findProgram } from "../../src/features/proxy/cli/processes/services.js";
+import { findProgram } from "../../src/features/proxy/cli/processes/programs.js";
 import { Pgbench } from "../../test/clients/pgbench.js";
 import { TestPooler } from "../../test/clients/pooler.js";
 import { createCluster } from "../../test/harness/cluster.js";

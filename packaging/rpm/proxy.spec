@@ -11,7 +11,7 @@ Release: @RELEASE@%{?dist}
 Summary: Proxy from an application's host to a pg_replica cluster
 License: PostgreSQL AND MIT AND ISC AND Apache-2.0
 Provides: bundled(nodejs) = @NODE_VERSION@
-Requires: haproxy >= 2.6, pgbouncer >= 1.18, glibc >= @GLIBC@, libgcc, libstdc++, openssl@MORE_DEPENDS@
+Requires: haproxy >= 2.6, pgbouncer >= 1.26.2, glibc >= @GLIBC@, libgcc, libstdc++, openssl@MORE_DEPENDS@
 Requires(pre): shadow-utils
 Requires(post): /usr/sbin/update-alternatives
 Requires(preun): /usr/sbin/update-alternatives

@@ -31,6 +31,7 @@ async function baseStore(engine: Engine): Promise<string> {
     "ENV LANG=en_US.utf8",
     "VOLUME /var/lib/postgresql/data",
     "ENV NODEJS_ORG_MIRROR=file:///mirror/node",
+    "ENV PGDG_MIRROR=file:///missing",
     "ENV npm_config_userconfig=/mirror/npm/npmrc",
   ];
   const args = ["import", ...settings.map((one) => `--change=${one}`), await baseArchive(), baseName];

@@ -28,6 +28,7 @@ async function withCluster(release, root, write) {
     lastingProgram: () => ["/usr/bin/pg_replica"],
     findPgbouncer: () => "/usr/sbin/pgbouncer",
     "findProgram@services": (name) => `/usr/sbin/${name}`,
+    "findProgram@programs": (name) => `/usr/sbin/${name}`,
     pgbouncerVersion: () => null,
   };
   for (const [name, replacement] of Object.entries(replacements)) await release.replace(name, replacement);

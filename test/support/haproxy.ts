@@ -1,7 +1,7 @@
 // Runs HAProxy.
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { writeFile } from "node:fs/promises";
-import { findProgram } from "../../src/features/proxy/cli/processes/services.js";
+import { findProgram } from "../../src/features/proxy/cli/processes/programs.js";
 
 /** Runs until `stop`; the file is checked by HAProxy first. */
 export async function startHaproxy(

@@ -60,5 +60,6 @@ async function runPackageScript(source: string, output: string, options: readonl
   const runtime = testRuntime();
   const release = `1.deb${localRelease?.number}`;
   const args = ["--format", "deb", "--fast", "--release", release, "--runtime", runtime, "--output", output];
-  await promisify(execFile)(`${source}/scripts/package.sh`, [...args, ...options], { env: withCompilerCache });
+  const env = { ...withCompilerCache, PGDG_MIRROR: "file:///missing" };
+  await promisify(execFile)(`${source}/scripts/package.sh`, [...args, ...options], { env });
 }

@@ -32,6 +32,6 @@ async function serve(prefix: string): Promise<string> {
   const server = createServer((_, response) => response.end(archive));
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
   const checksum = createHash("sha256").update(archive).digest("hex");
-  return `export NODEJS_ORG_MIRROR=http://127.0.0.1:${(server.address() as AddressInfo).port}
+  return `export PGDG_MIRROR=file:///missing NODEJS_ORG_MIRROR=http://127.0.0.1:${(server.address() as AddressInfo).port}
     [ ! -f packaging/node.sha256 ] || sed -i 's/^[0-9a-f]*/${checksum}/' packaging/node.sha256`;
 }

@@ -58,7 +58,7 @@ const emptySpec = (name: string, version: string) => spec(name, version, "%descr
 
 export function pgdgImage(release: Release): Promise<Image> {
   const { major } = release;
-  const specs = [systemSpec, serverSpec(major), emptySpec("haproxy", "2.8"), emptySpec("pgbouncer", "1.24")];
+  const specs = [systemSpec, serverSpec(major), emptySpec("haproxy", "2.8"), emptySpec("pgbouncer", "1.26.2")];
   return derive(release, "pgdg", (machine) =>
     machine.run(`apt-get update
       apt-get install -y --no-install-recommends systemd dbus dnf firewalld rpm createrepo-c curl openssl libatomic1 postgresql-${major}

@@ -27,7 +27,7 @@ import { defaultProxySettings } from "../../../src/features/proxy/cli/directory/
 import { HaproxyConsole } from "../../../src/features/proxy/cli/haproxy/console.js";
 import { Haproxy, type HaproxyGoal } from "../../../src/features/proxy/cli/haproxy/haproxy.js";
 import { LostServers } from "../../../src/features/proxy/cli/nodes/lost-servers.js";
-import { findProgram } from "../../../src/features/proxy/cli/processes/services.js";
+import { findProgram } from "../../../src/features/proxy/cli/processes/programs.js";
 import { Refuser } from "../../../src/features/proxy/cli/refusal/refuser.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";

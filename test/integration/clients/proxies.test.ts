@@ -15,7 +15,7 @@ import { noPrimaryIni, poolerPaths } from "../../../src/features/proxy/cli/direc
 import { confirmedForMs } from "../../../src/features/proxy/cli/directory/haproxy-files.js";
 import { HaproxyConsole } from "../../../src/features/proxy/cli/haproxy/console.js";
 import { ping } from "../../../src/features/proxy/cli/nodes/ping.js";
-import { findProgram } from "../../../src/features/proxy/cli/processes/services.js";
+import { findProgram } from "../../../src/features/proxy/cli/processes/programs.js";
 import { checkProxyHost } from "../../../src/features/proxy/cli/setup/doctor.js";
 import { poolerKeyDigest } from "../../../src/features/proxy/http/routes.js";
 import { leaveForStandbyMs } from "../../../src/features/proxy/state/keeping-up.js";

@@ -2,7 +2,16 @@
 // @postgres installed
 import assert from "node:assert/strict";
 import { type ExecFileSyncOptions, execFileSync, spawnSync } from "node:child_process";
-import { accessSync, constants, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  accessSync,
+  constants,
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { basename, join } from "node:path";
 import { after, before, test } from "node:test";
 import { Command } from "commander";
@@ -26,6 +35,21 @@ const share = join(root, `usr/share/postgresql/${major}/pg_replica`);
 const runtime = join(directory, "runtime");
 let [deb, rpm, proxyDeb, proxyRpm] = ["", "", "", ""];
 
+/** Returns a package like PGDG's, which has this machine's program. */
+function pgbouncerPackage(version: string): string {
+  const tree = join(directory, `pgbouncer-${version}`);
+  const control = `Package: pgbouncer\nVersion: ${version}\nArchitecture: ${run("dpkg", ["--print-architecture"])}`;
+  const more =
+    "Maintainer: none\nDepends: postgresql-common, libevent-2.1-7 (>= 2.1.8), libssl3\nDescription: a pooler\n";
+  for (const path of ["DEBIAN", "usr/sbin", "usr/share/doc/pgbouncer"])
+    mkdirSync(join(tree, path), { recursive: true, mode: 0o755 });
+  writeFileSync(join(tree, "DEBIAN/control"), control + more);
+  writeFileSync(join(tree, "usr/share/doc/pgbouncer/copyright"), "the pooler's licence");
+  copyFileSync("/usr/sbin/pgbouncer", join(tree, "usr/sbin/pgbouncer"));
+  run("dpkg-deb", ["-Znone", "--build", tree]);
+  return `${tree}.deb`;
+}
+
 before(() => {
   // This machine's Node.js may be one that cannot be packaged, and is large.
   mkdirSync(join(runtime, "bin"), { recursive: true });
@@ -33,6 +57,7 @@ before(() => {
   writeFileSync(join(runtime, "LICENSE"), "the runtime's licence");
   const env = { ...withCompilerCache, PGDATA: "/builders/data" };
   const options = ["--cluster", "--format=both", "--fast", "--runtime", runtime, "--output", directory];
+  options.push("--pgbouncer", pgbouncerPackage("1.26.2-1.pgdg12+1"));
   [deb = "", rpm = "", proxyDeb = "", proxyRpm = ""] = run("scripts/package.sh", options, { env }).split("\n");
   run("dpkg-deb", ["-x", deb, root]);
 });
@@ -101,12 +126,30 @@ test("the packages for an application's host need no server, and share no file w
     [run("dpkg-deb", ["-f", proxyDeb, "Depends"]), debFiles],
     [query("--requires"), query("--list")],
   ] as const) {
-    for (const needed of [/haproxy/, /pgbouncer/, /libpq/]) assert.match(depends, needed);
+    for (const needed of [/haproxy/, /libpq/]) assert.match(depends, needed);
     assert.doesNotMatch(depends, /postgresql-?\d|node/);
     for (const file of ["bin/pg_replica", "bin/pg_replica_libpq", "lib/pg_replica_runtime/bin/node"])
       assert(files.includes(`/usr/lib/pg_replica-proxy/${file}\n`), file);
     for (const line of files.trim().split("\n")) assert.match(line, /\/pg[_-]replica-proxy/);
   }
+});
+
+test("the Debian packages include a current PgBouncer, and the proxy's RPM requires one", () => {
+  for (const file of [deb, proxyDeb]) {
+    const fields = run("dpkg-deb", ["-f", file, "Depends", "Suggests", "Pgbouncer-Version"]);
+    assert.match(fields, /^Depends: .*, libevent-2\.1-7 \(>= 2\.1\.8\), libssl3$/m);
+    assert.match(fields, /^Pgbouncer-Version: 1\.26\.2$/m);
+    assert.doesNotMatch(fields, /pgbouncer/);
+    const files = run("dpkg-deb", ["-c", file]);
+    assert.match(files, /^-rwxr-xr-x .*\/lib\/pg_replica_pgbouncer\/pgbouncer$/m);
+    assert.match(files, /\/copyright\.pgbouncer$/m);
+  }
+  const requires = run("rpm", ["--dbpath", join(directory, "rpmdb"), "-qp", "--requires", proxyRpm]);
+  assert.match(requires, /^pgbouncer >= 1\.26\.2$/m);
+
+  const refused = (file: string) => spawnSync("scripts/package.sh", ["--pgbouncer", file], { encoding: "utf8" }).stderr;
+  assert.match(refused(pgbouncerPackage("1.26.1-1")), /^error: PgBouncer 1\.26\.1-1 in .* is too old/);
+  assert.match(refused(deb), /^error: .* is not a Debian package of PgBouncer/);
 });
 
 function render(page: string): string {

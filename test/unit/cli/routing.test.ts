@@ -7,13 +7,13 @@ import { type HaproxyOptions, haproxyConfig } from "../../../src/cli/routing/hap
 import { tcpTimeouts } from "../../../src/cli/routing/timeouts.js";
 import { clientUri, proxyAdvice } from "../../../src/cli/routing/uri.js";
 import {
-  iniSetting,
   pgbouncerIni,
   poolerPaths,
   primaryIni,
   readControllerSettings,
   versionIni,
 } from "../../../src/features/proxy/cli/directory/files.js";
+import { iniSetting } from "../../../src/features/proxy/cli/directory/ini.js";
 import { extraParameters, sessionPolicy } from "../../../src/features/proxy/cli/directory/sessions.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
 import { temporaryDir } from "../storage/helpers.js";

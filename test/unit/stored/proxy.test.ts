@@ -7,6 +7,7 @@ import type { Terminal } from "../../../src/cli/output/terminal.js";
 import { buildProgram } from "../../../src/cli/program.js";
 import { unitDirectory } from "../../../src/cli/setup/debian-habits.js";
 import * as files from "../../../src/features/proxy/cli/directory/files.js";
+import { iniSetting } from "../../../src/features/proxy/cli/directory/ini.js";
 import { installedDirectories } from "../../../src/features/proxy/cli/directory/installed.js";
 import { readPendingChanges } from "../../../src/features/proxy/cli/directory/pending-changes.js";
 import { checkCertificates } from "../../../src/features/proxy/cli/directory/renewals.js";
@@ -62,10 +63,10 @@ for (const which of [pooler, proxy]) {
     });
     const ini = files.readIni(directory);
     assert.deepEqual(
-      [files.iniSetting(ini, "listen_port"), files.iniSetting(ini, "pool_mode")],
+      [iniSetting(ini, "listen_port"), iniSetting(ini, "pool_mode")],
       [`${port}`, given.settings?.poolMode ?? poolMode],
     );
-    assert.equal(files.iniSetting(ini, "auth_user") ?? null, given.lookupRole);
+    assert.equal(iniSetting(ini, "auth_user") ?? null, given.lookupRole);
     assert.equal(textOf(files.poolerPaths(directory).users), `"${given.lookupRole ?? "app"}" "${password}"\n`);
     assert.equal(files.lookupPassword(directory, namesOfKey(key).role), isSince("0.4.0") ? password : null);
   });
@@ -100,7 +101,7 @@ for (const which of [pooler, proxy]) {
       assert.deepEqual(contents(), original, "the units run another installation");
       migrateDirectory(directory);
       assert.equal(
-        files.iniSetting(before, "auth_type"),
+        iniSetting(before, "auth_type"),
         name === "proxy" || isAtLeast(release, "0.10.0") ? "hba" : "scram-sha-256",
       );
       assert.equal(
@@ -136,7 +137,7 @@ for (const which of [pooler, proxy]) {
         },
       );
       assert.deepEqual(kept(), before);
-      assert.equal(files.iniSetting(files.readIni(directory), "auth_hba_file"), paths.hba);
+      assert.equal(iniSetting(files.readIni(directory), "auth_hba_file"), paths.hba);
     },
   );
 }

@@ -17,12 +17,12 @@ import pg from "pg";
 import { SavedSettings } from "../../../../src/features/proxy/cli/controller/saved-settings.js";
 import {
   type ControllerSettings,
-  iniSetting,
   poolerPaths,
   readControllerSettings,
   versionIni,
 } from "../../../../src/features/proxy/cli/directory/files.js";
 import { haproxyPaths } from "../../../../src/features/proxy/cli/directory/haproxy-files.js";
+import { iniSetting } from "../../../../src/features/proxy/cli/directory/ini.js";
 import { type KeyPair, selfSignedKeyPair } from "../../../../src/features/proxy/cli/directory/self-signed.js";
 import {
   publicCaFile,

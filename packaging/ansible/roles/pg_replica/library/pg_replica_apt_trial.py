@@ -28,7 +28,7 @@ SOURCE = "pg_replica.sources"
 
 REQUIREMENTS = (
     "A version of PostgreSQL that the distribution lacks needs the PGDG repository, and a package of pg_replica that was built with --pg. "
-    "A proxy needs HAProxy 2.6 and PgBouncer 1.18, or later. Build the packages on the release that this machine runs."
+    "A proxy needs HAProxy 2.6 or later. Build the packages on the release that this machine runs."
 )
 
 

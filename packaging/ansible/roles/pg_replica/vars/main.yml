@@ -18,7 +18,7 @@ pg_replica_source: |
 pg_replica_keyring: /etc/apt/keyrings/pg_replica.{{ 'gpg' if pg_replica_repository_key.endswith('.gpg') else 'asc' }}
 
 # The oldest versions of other programs that pg_replica accepts.
-pg_replica_oldest_for_proxy: { haproxy: "2.6", pgbouncer: "1.18" }
+pg_replica_oldest_for_proxy: { haproxy: "2.6" }
 pg_replica_pgbackrest_for_major: { "16": "2.46", "17": "2.53.1", "18": "2.55", "19": "2.60" }
 pg_replica_postgres_need:
   oldest: "{{ pg_replica_pgbackrest_for_major[pg_replica_postgres_version | string] | default('2.41') }}"

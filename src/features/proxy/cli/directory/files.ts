@@ -143,11 +143,6 @@ tcp_user_timeout = ${tcp.userTimeoutMs ?? 0}
 `;
 }
 
-/** As in PgBouncer, the last line for a setting applies. */
-export function iniSetting(ini: string, name: string): string | undefined {
-  return [...ini.matchAll(new RegExp(`^ *${name} *=(.*)`, "gm"))].at(-1)?.[1]?.trim();
-}
-
 /** The text of pgbouncer.ini, followed by those of version.ini and local.ini. */
 export function readIni(directory: string): string {
   const { config, version, local } = poolerPaths(directory);

@@ -3,6 +3,8 @@
  * is pooled (extension/pooled). PgBouncer itself resets the session after each transaction only if that library may be too old.
  */
 
+import { iniSetting } from "./ini.js";
+
 /** PgBouncer ignores an error in its own queries, so extension/fence/answers.c ends the session if a query with this prefix fails. */
 const prefix = "/* pg_replica: reset */";
 
@@ -52,7 +54,7 @@ export function isAtLeast(version: string, wanted: string): boolean {
  */
 export function sessionPolicy(ini: string, running: RunningPgbouncer | null, isGuarded: boolean): SessionPolicy {
   const lines = ini.replace(/^\s*[;#].*/gm, "");
-  const last = (name: string) => [...lines.matchAll(new RegExp(`^ *${name} *=(.*)`, "gm"))].at(-1)?.[1]?.trim();
+  const last = (name: string) => iniSetting(lines, name);
   if (last("pool_mode") === "session") return { connectQuery: null, resetsAlways: true };
   const sessionRoles = rolesInSessionMode(lines);
   // The databases of local.ini have no such connect_query.

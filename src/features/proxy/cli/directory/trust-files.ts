@@ -6,7 +6,8 @@ import { join } from "node:path";
 import { readFileIfThere, removeFileSync, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { coversLoopback, parseCertificates } from "../../../../transport/pki.js";
 import type { ClusterTrust } from "../../state/trust.js";
-import { iniSetting, poolerPaths, serverTlsLines } from "./files.js";
+import { poolerPaths, serverTlsLines } from "./files.js";
+import { iniSetting } from "./ini.js";
 import { isPoolerSelfSigned, selfSignedKeyPair } from "./self-signed.js";
 
 /** Applications cannot enter the proxy's own directory, so `proxy setup` creates this one beside it. */

@@ -12,10 +12,14 @@ import { hasSystemd } from "../../../../cli/setup/runner.js";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { poolerPaths, versionIni } from "../directory/files.js";
 import { anyClient, poolerHba } from "../directory/hba.js";
+import { newestPgbouncer, packagedPgbouncer } from "../processes/pgbouncer.js";
 import { unitProgram } from "../processes/services.js";
 
 /** Up to 0.9.0, these commands belonged to `pg_replica pgbouncer`. The second group is the program's file. */
 const formerCommand = /^(Exec\w+=(?:.* )?"?([^\s"]+)"?) "?pgbouncer"?(?= "?(?:follow|check-machine)\b)/gm;
+
+/** The second group is the program of PgBouncer's unit. */
+const poolerCommand = /^(ExecStart="?)([^\s"]+\/pgbouncer)(?="? )/m;
 
 /** Runs as the directory's user. */
 export function migrateDirectory(directory: string): void {
@@ -51,8 +55,15 @@ export function migrateInstalledUnits(): void {
   if (hasUnits && hasSystemd()) runSystemCommand("systemctl", "daemon-reload");
 }
 
-/** Returns false if the directory has no unit of a proxy. */
-export function migrateUnits(directory: string, isOwnProgram: (file: string) => boolean): boolean {
+/**
+ * Returns false if the directory has no unit of a proxy. The units change to our packages' PgBouncer if it is newer, also because
+ * apt may remove the system's one, which release 0.10.0 depended on.
+ */
+export function migrateUnits(
+  directory: string,
+  isOwnProgram: (file: string) => boolean,
+  packaged = packagedPgbouncer,
+): boolean {
   const units = readdirSync(directory)
     .filter((name) => /^pg_replica-(pgbouncer|haproxy)-.*\.service$/.test(name))
     .map((name) => join(directory, name))
@@ -60,7 +71,12 @@ export function migrateUnits(directory: string, isOwnProgram: (file: string) => 
     .filter((unit) => statSync(unit, { throwIfNoEntry: false })?.isFile());
   for (const unit of units) {
     const before = readFileIfThere(unit) ?? "";
-    const after = before.replace(formerCommand, (all, start, file) => (isOwnProgram(file) ? `${start} proxy` : all));
+    const after = before
+      .replace(formerCommand, (all, start, file) => (isOwnProgram(file) ? `${start} proxy` : all))
+      .replace(
+        poolerCommand,
+        (_, start, program) => start + newestPgbouncer(program === packaged ? undefined : program, packaged),
+      );
     if (after !== before) replaceFileDurably(unit, after, 0o644);
   }
   return units.length > 0;

@@ -1,12 +1,14 @@
 /** Notices that a package update has replaced a proxy's programs, or libraries that they have loaded. */
 
-import { existsSync, readlinkSync, statSync } from "node:fs";
+import { existsSync, readlinkSync, realpathSync, statSync } from "node:fs";
 import { lastingProgram } from "../../../../cli/run.js";
+import { unitDirectory } from "../../../../cli/setup/debian-habits.js";
 import { mappedCode } from "../../../../postgres/os/mapped-code.js";
+import { readFileIfThere } from "../../../../storage/durable-file.js";
 import { readKernelFile } from "../../../../storage/limited-read.js";
 import type { PoolerProblem } from "../../state/route.js";
 import { unitName } from "../directory/files.js";
-import { pgbouncerPid } from "./pgbouncer.js";
+import { packagedPgbouncer, pgbouncerPid } from "./pgbouncer.js";
 
 /** Lets the package manager install the remaining files. */
 const settleMs = 5000;
@@ -16,6 +18,16 @@ export function runsReplacedProgram(pid: number): boolean {
   try {
     const [, path] = /^(.*) \(deleted\)$/.exec(readlinkSync(`/proc/${pid}/exe`)) ?? [];
     return path === undefined ? replacedCode(pid).length > 0 : existsSync(path);
+  } catch {
+    // It has exited.
+    return false;
+  }
+}
+
+/** True if the unit has changed to our packages' PgBouncer, and the process is still another one. */
+export function awaitsPackagedProgram(pid: number, unit: string, packaged = packagedPgbouncer): boolean {
+  try {
+    return unit.includes(packaged) && readlinkSync(`/proc/${pid}/exe`) !== realpathSync(packaged);
   } catch {
     // It has exited.
     return false;
@@ -53,8 +65,10 @@ export class ReplacedPrograms {
       fix: `Run "systemctl restart ${unit}" on its host. ${effect}`,
     });
     const unit = unitName(this.#port);
+    const pid = pgbouncerPid(this.#directory);
     return [
-      ...(runsReplacedProgram(pgbouncerPid(this.#directory))
+      ...(runsReplacedProgram(pid) ||
+      awaitsPackagedProgram(pid, readFileIfThere(`${unitDirectory}/${unit}.service`) ?? "")
         ? [pending("PgBouncer", unit, "Its clients must reconnect.")]
         : []),
       ...(ownFiles() === this.#original

@@ -1,7 +1,7 @@
 /** Runs HAProxy, PgBouncer and their controller: under systemd if it is running, and otherwise as background processes. */
 
 import { existsSync, readdirSync, realpathSync, statSync } from "node:fs";
-import { dirname, resolve } from "node:path";
+import { dirname } from "node:path";
 import { lastingProgram } from "../../../../cli/run.js";
 import { unitDirectory } from "../../../../cli/setup/debian-habits.js";
 import { runSystemCommand } from "../../../../cli/setup/host.js";
@@ -12,6 +12,8 @@ import { readFileIfThere, removeFileSync, replaceFileDurably } from "../../../..
 import { noPrimaryIni, poolerPaths, unitName } from "../directory/files.js";
 import { haproxyArguments } from "../directory/haproxy-files.js";
 import type { PendingChanges } from "../directory/pending-changes.js";
+import { newestPgbouncer } from "./pgbouncer.js";
+import { findProgram } from "./programs.js";
 
 export interface ProxyService {
   readonly name: string;
@@ -28,12 +30,6 @@ const proxyTarget = "pg_replica-proxy.target";
 const targetUnit = unitText({ Unit: { Description: "The proxies of pg_replica", StopWhenUnneeded: "yes" } });
 const maxWrapperBytes = 65_536;
 const stopTimeoutMs = 10_000;
-
-/** Falls back to Debian's path, which an ordinary user's PATH lacks. */
-export function findProgram(name: string): string {
-  const candidates = (process.env.PATH ?? "").split(":").map((directory) => resolve("/", directory, name));
-  return candidates.find((path) => existsSync(path)) ?? `/usr/sbin/${name}`;
-}
 
 /**
  * Prefers the packages' common command if it runs `program`. A package's own files go when its version of PostgreSQL is removed
@@ -106,7 +102,7 @@ export function proxyServices(
       // HAProxy clears O_APPEND, so it would overwrite the others' lines in the common file.
       logFile: `/var/log/pg_replica-haproxy-${port}.log`,
     },
-    pgbouncer: proxy(name, `PgBouncer for pg_replica on port ${port}`, [findProgram("pgbouncer"), paths.config], {
+    pgbouncer: proxy(name, `PgBouncer for pg_replica on port ${port}`, [newestPgbouncer(), paths.config], {
       ExecStartPre: [checkMachine, `/bin/rm -f ${paths.pid}`, `-/bin/sh -c "${forgetPrimary}"`],
       ExecReload: "/bin/kill -HUP $MAINPID",
       KillSignal: "SIGINT",

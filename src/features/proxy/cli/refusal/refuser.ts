@@ -8,8 +8,9 @@ import { TLSSocket } from "node:tls";
 import { describeError } from "../../../../cli/errors.js";
 import { protocolMessage } from "../../../../postgres/client/libpq.js";
 import { removeFileSync } from "../../../../storage/durable-file.js";
-import { iniSetting, poolerPaths, readIni } from "../directory/files.js";
+import { poolerPaths, readIni } from "../directory/files.js";
 import { haproxyPaths } from "../directory/haproxy-files.js";
+import { iniSetting } from "../directory/ini.js";
 import { RefusalCertificate } from "./certificate.js";
 
 /** The codes that take the place of a startup packet's protocol version. */

@@ -11,7 +11,6 @@ import {
   type ControllerSettings,
   checkLayout,
   emptyLocalIni,
-  iniSetting,
   noPrimaryIni,
   type PoolerLayout,
   pgbouncerIni,
@@ -21,12 +20,12 @@ import {
   versionIni,
 } from "../directory/files.js";
 import { poolerHba } from "../directory/hba.js";
+import { iniSetting } from "../directory/ini.js";
 import { describeSource, type Sources, saveSources } from "../directory/renewals.js";
 import { type KeyPair, selfSignedKeyPair } from "../directory/self-signed.js";
 import { sessionPolicy } from "../directory/sessions.js";
 import { writePoolerTrust, writePublicCa } from "../directory/trust-files.js";
-import { pgbouncerVersion } from "../processes/pgbouncer.js";
-import { findProgram } from "../processes/services.js";
+import { newestPgbouncer, pgbouncerVersion } from "../processes/pgbouncer.js";
 import { type Credentials, namesOfKey, obtainCredentials } from "./credentials.js";
 
 export interface GenerateOptions
@@ -114,7 +113,7 @@ function writeFirstTarget(
   { isGuarded, isUpgraded }: Required<Guards>,
 ) {
   const paths = poolerPaths(directory);
-  const version = pgbouncerVersion(findProgram("pgbouncer")) ?? "";
+  const version = pgbouncerVersion(newestPgbouncer()) ?? "";
   const before = readFileIfThere(paths.version) ?? "";
   const text = (resetsAlways: boolean) =>
     versionIni(version, before, { resetsAlways, tracksMore: isUpgraded && before === "" });

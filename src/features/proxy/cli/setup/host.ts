@@ -10,7 +10,8 @@ import { checkLayout, readControllerSettings } from "../directory/files.js";
 import { bindAddresses } from "../directory/haproxy-files.js";
 import { installedDirectories } from "../directory/installed.js";
 import { listenAddress, type ProxySettings, readProxySettings } from "../directory/settings.js";
-import { findProgram } from "../processes/services.js";
+import { newestPgbouncer } from "../processes/pgbouncer.js";
+import { findProgram } from "../processes/programs.js";
 import { requireOwnDirectory } from "./generate.js";
 
 /**
@@ -63,12 +64,13 @@ export function isUnusedPooler(config: string, port: number): boolean {
 }
 
 function requirePrograms(): void {
-  const missing = ["haproxy", "pgbouncer"].filter((name) => !existsSync(findProgram(name)));
+  const programs = { haproxy: findProgram("haproxy"), pgbouncer: newestPgbouncer() };
+  const missing = Object.entries(programs).flatMap(([name, path]) => (existsSync(path) ? [] : name));
   if (missing.length > 0) {
     const hint = `Run "apt-get install ${missing.join(" ")}", or the same with dnf.`;
     throw new CliError("not-installed", `the proxies need ${missing.join(" and ")}`, hint);
   }
-  const old = /version (1\.\d+|2\.[0-5])\./.exec(queryProgram(findProgram("haproxy"), "-v") ?? "")?.[1];
+  const old = /version (1\.\d+|2\.[0-5])\./.exec(queryProgram(programs.haproxy, "-v") ?? "")?.[1];
   if (old !== undefined) throw new CliError("not-installed", `HAProxy ${old} is too old`, "Install 2.6 or later.");
 }
 

@@ -13,7 +13,8 @@ import { isLocalAddress } from "../../../../postgres/checks/startup.js";
 import { readFileIfThere } from "../../../../storage/durable-file.js";
 import { checkOwnAddresses, findMoveOptions } from "../controller/address-check.js";
 import { proxyDirectory } from "../directory/default.js";
-import { iniSetting, poolerName, poolerPaths, readControllerSettings } from "../directory/files.js";
+import { poolerName, poolerPaths, readControllerSettings } from "../directory/files.js";
+import { iniSetting } from "../directory/ini.js";
 import { clearPendingChanges, hasChanges, readPendingChanges } from "../directory/pending-changes.js";
 import {
   applyOptions,
@@ -26,8 +27,8 @@ import {
 import { plannedVerification, publicDirectory } from "../directory/trust-files.js";
 import { tryConnect } from "../nodes/lost-servers.js";
 import { movedAgents, noAnswerHint } from "../nodes/route-client.js";
-import { pgbouncerVersion } from "../processes/pgbouncer.js";
-import { findProgram, runProxyServices, serviceManager } from "../processes/services.js";
+import { newestPgbouncer, pgbouncerVersion } from "../processes/pgbouncer.js";
+import { runProxyServices, serviceManager } from "../processes/services.js";
 import { type CertificateFiles, writeProxyDirectory } from "./directory.js";
 import { readCertificate } from "./generate.js";
 import { checkHost } from "./host.js";
@@ -129,7 +130,7 @@ export async function runProxySetup(
   terminal.print(
     flags.start ? serviceManager().summary : `To run the proxies, install and start the units in ${directory}.`,
   );
-  terminal.print(describeAddresses(settings, written.keyId, pgbouncerVersion(findProgram("pgbouncer"))));
+  terminal.print(describeAddresses(settings, written.keyId, pgbouncerVersion(newestPgbouncer())));
   if (!flags.isPartOfSetup) terminal.print(describeConnecting(settings, written.verification));
   const url = applicationUrl(settings, written.verification);
   return {
