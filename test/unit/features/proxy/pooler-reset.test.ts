@@ -4,7 +4,8 @@ import { mkdtempDisposableSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { iniSetting, poolerPaths, versionIni } from "../../../../src/features/proxy/cli/directory/files.js";
+import { poolerPaths, versionIni } from "../../../../src/features/proxy/cli/directory/files.js";
+import { iniSetting } from "../../../../src/features/proxy/cli/directory/ini.js";
 import { AdminConsole } from "../../../../src/features/proxy/cli/pgbouncer/console.js";
 import { Pooler } from "../../../../src/features/proxy/cli/pgbouncer/pgbouncer.js";
 import { Watchdog } from "../../../../src/features/proxy/cli/processes/watchdog.js";
@@ -23,11 +24,11 @@ test("a PgBouncer that has tracked more than an earlier library reports keeps it
   writeFileSync(paths.version, versionIni());
 
   /** Starts a controller, and returns server_reset_query_always once that serves the primary. */
-  async function resetAfterStart(pgbouncerPid: number, guardsPools: boolean) {
+  async function resetAfterStart(pgbouncerPid: number, guardsPools: boolean, isUpgraded = false) {
     writeFileSync(paths.pid, `${pgbouncerPid}\n`);
     const primary = { name: "a", host: "db1", port: 5432 };
     const pooler = new Pooler(directory.path, 6432, () => {});
-    pooler.heard({ name: "a", ...(guardsPools && { guardsPools }) } as RouteNode);
+    pooler.heard({ node: { name: "a", ...(guardsPools && { guardsPools }) } as RouteNode, isUpgraded });
     await pooler.converge({ primary, paused: false, isConfirmed: true } as PoolerGoal, primary);
     return iniSetting(readFileSync(paths.version, "utf8"), "server_reset_query_always");
   }
@@ -40,6 +41,11 @@ test("a PgBouncer that has tracked more than an earlier library reports keeps it
   assert.equal(await resetAfterStart(200, false), "1");
   for (const _ of [1, 2]) assert.equal(await resetAfterStart(200, true), "1");
   assert.equal(await resetAfterStart(300, true), "0");
+
+  // A failover could still lead to the earlier library.
+  assert.doesNotMatch(readFileSync(paths.version, "utf8"), /search_path/);
+  await resetAfterStart(300, true, true);
+  assert.match(readFileSync(paths.version, "utf8"), /search_path/);
 });
 
 test("a new proxy tracks search_path only once no member has the earlier library", (t) => {

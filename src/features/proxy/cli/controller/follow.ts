@@ -17,12 +17,12 @@ import {
 import { type ClusterTrust, isSameTrust } from "../../state/trust.js";
 import {
   type ControllerSettings,
-  iniSetting,
   poolerName,
   poolerPaths,
   readControllerSettings,
   readIni,
 } from "../directory/files.js";
+import { iniSetting } from "../directory/ini.js";
 import { writePoolerTrust, writePublicCa, writeRefusalKeyPair } from "../directory/trust-files.js";
 import { migrateDirectory } from "../migration/migrate.js";
 import { NodeAddresses } from "../nodes/addresses.js";
@@ -275,7 +275,7 @@ class Controller {
     this.#routes.heard(agent, route, performance.now());
     for (const server of route.servers) this.#nodes.refresh(server.host);
     this.#proxy.heard(route);
-    if (route.node !== undefined) this.#pooler.heard(route.node);
+    this.#pooler.heard(route);
   }
 
   /** The answer travels in a poll, because the poll's connection may be the only one that the controller can still use. */

@@ -1,7 +1,7 @@
 /** Brings one PgBouncer to the wanted state from any state, including one left by a controller that was killed. */
 import { statSync } from "node:fs";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
-import type { PoolerGoal, PoolerReport, RouteNode, ServerAddress } from "../../state/route.js";
+import type { PoolerGoal, PoolerReport, Route, ServerAddress } from "../../state/route.js";
 import {
   noPrimaryIni,
   parsePrimaryIni,
@@ -61,6 +61,8 @@ export class Pooler {
   #running: (RunningPgbouncer & { readonly pid: number }) | null = null;
   /** Whether each node's library guarded pooled sessions when the node was last heard. */
   readonly #guardsPools = new Map<string, boolean>();
+  /** Until then, a failover can lead to an earlier library, for which PgBouncer must not track search_path (CVE-2025-12819). */
+  #isUpgraded = false;
 
   constructor(directory: string, port: number, log: (text: string) => void, isGone: IsGone = () => false) {
     this.#isGone = isGone;
@@ -84,8 +86,9 @@ export class Pooler {
     return this.#waitingClients.pools;
   }
 
-  heard({ name, guardsPools }: RouteNode): void {
-    this.#guardsPools.set(name, guardsPools === true);
+  heard({ node, isUpgraded }: Pick<Route, "node" | "isUpgraded">): void {
+    if (node !== undefined) this.#guardsPools.set(node.name, node.guardsPools === true);
+    this.#isUpgraded ||= isUpgraded === true;
   }
 
   /** Makes the next `converge` have PgBouncer read its files again. */
@@ -227,7 +230,7 @@ export class Pooler {
     const unreportedPid = lacksReports ? running.pid : 0;
     const { connectQuery, resetsAlways } = sessionPolicy(readIni(this.#directory), running, isGuarded && !lacksReports);
     const after = running
-      ? versionIni(running.version, before, { resetsAlways, tracksMore: isGuarded, unreportedPid })
+      ? versionIni(running.version, before, { resetsAlways, tracksMore: isGuarded && this.#isUpgraded, unreportedPid })
       : withOwnReset(before);
     if (resetsAlways && updateIfThere(version, after)) this.#mustReload = true;
     if (server !== null && writeIfChanged(primary, primaryIni(server, connectQuery))) this.#mustReload = true;
