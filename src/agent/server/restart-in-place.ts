@@ -133,11 +133,12 @@ export class RestartInPlace {
     return wasServing && clock.now() - heard.receivedAtMs > leaseMs() ? { primaryCannotResume: true } : {};
   }
 
-  /** Without a note, a server that is down or has crashed can only start as a standby. */
+  /** Without a note, a server can only start as a standby if it is down, or was not last shut down as a primary. */
   get #cannotResume(): boolean {
     const { config, serverStatus, lease } = this.#options;
     if (this.#note !== null || lease.token !== null || modeOf(config()).isBlocked) return false;
-    return serverStatus.serverGone || config().server.lastStop === "crash";
+    const isStandby = serverStatus.observation?.inRecovery === true;
+    return isStandby || serverStatus.serverGone || (config().server.lastStop ?? "shutdown") !== "shutdown";
   }
 
   /**

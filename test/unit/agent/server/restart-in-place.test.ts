@@ -139,9 +139,11 @@ test("a primary reports that it cannot resume if its server is down or has crash
   const host = new Host();
   const says = (inPlace: RestartInPlace) => inPlace.gossip().primaryCannotResume === true;
   const cannotResume = async (settings: Partial<AgentConfig>) => says((await host.startAgent(settings)).inPlace);
-  const after = (lastStop: "shutdown" | "crash") => ({ server: { lastStop } as AgentConfig["server"] });
+  const after = (lastStop: "shutdown" | "crash" | "recovery") => ({ server: { lastStop } as AgentConfig["server"] });
   assert.equal(await cannotResume(after("shutdown")), false);
   assert.equal(await cannotResume(after("crash")), true);
+  // A crashed primary restarts once after its crash recovery.
+  assert.equal(await cannotResume(after("recovery")), true);
   assert.equal(await cannotResume({ standsInFor: "start" }), true);
   assert.equal(await cannotResume({ standsInFor: "hold" }), false);
   await host.shutDown();
