@@ -3,7 +3,7 @@
 import type { NodeInput } from "../../control/failover/decisions.js";
 import { markerOf } from "../../control/failover/lineage/lineage.js";
 import { stagedMarker } from "../../control/generation/rules.js";
-import { ownMarker } from "../../control/standby-cluster/origin.js";
+import { ownMarker, precedesPromotion } from "../../control/standby-cluster/origin.js";
 import type { Lsn } from "../../control/types.js";
 import { compareLsn, lsnDifference } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
@@ -235,7 +235,10 @@ export class ServerMonitor {
     // The log has a generation's timeline before its marker is written, so on a primary only an open lease proves the marker.
     const isFirstOfGeneration = state.generation !== undefined && tokensEqual(marker ?? null, state.generation.token);
     if (isFirstOfGeneration && !mayHaveOpened) return undefined;
-    const isUpstreamData = state.standby !== undefined || (state.origin !== undefined && this.ownMarker(own) === null);
+    const isUpstreamData =
+      state.standby !== undefined ||
+      precedesPromotion(state, timeline) ||
+      (state.origin !== undefined && this.ownMarker(own) === null);
     return marker === undefined && isUpstreamData ? null : marker;
   };
 

@@ -30,6 +30,17 @@ export function ownMarker({ standby, origin }: ControlState, node: NodeTokens, m
   return isBefore(marker) || isBefore(branch) ? null : marker;
 }
 
+/** True if a server on this timeline has replayed only the upstream's WAL, whichever primary it has been told to follow since. */
+export function precedesPromotion(state: ControlState, timeline: number | null): boolean {
+  const { origin } = state;
+  return origin !== undefined && timeline !== null && timeline <= origin.timeline && hasUpstreamData(state, origin);
+}
+
+/** False after a restore or a major upgrade, which can use the upstream's timeline numbers again. */
+function hasUpstreamData({ generation }: ControlState, origin: Origin): boolean {
+  return generation === undefined || compareTokens(generation.token, origin.token) < 0;
+}
+
 /**
  * Whether a node's WAL includes that on which the cluster was promoted. Without a marker, a later timeline or a higher LSN
  * proves nothing: only a node that was chosen since can have extended that WAL, so any other has an abandoned history.
@@ -60,9 +71,9 @@ export function onlyResemblesOrigin(
  * True if a promotion with this parent is the first to write to the data of a standby cluster that was promoted
  * without a handover. That data may lack the upstream's last commits.
  */
-export function followsForcedPromotion({ origin, generation }: ControlState, parent: Token | null): boolean {
-  if (parent !== null || origin === undefined || origin.planned) return false;
-  return generation === undefined || compareTokens(generation.token, origin.token) < 0;
+export function followsForcedPromotion(state: ControlState, parent: Token | null): boolean {
+  const { origin } = state;
+  return parent === null && origin !== undefined && !origin.planned && hasUpstreamData(state, origin);
 }
 
 function wasChosen({ promotions }: ControlState, id: NodeId): boolean {

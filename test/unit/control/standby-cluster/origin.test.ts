@@ -5,6 +5,7 @@ import {
   followsForcedPromotion,
   onlyResemblesOrigin,
   ownMarker,
+  precedesPromotion,
 } from "../../../../src/control/standby-cluster/origin.js";
 import type { Position } from "../../../../src/control/state/promotion.js";
 import { type Cluster, position, steadyCluster } from "../fixtures.js";
@@ -23,6 +24,22 @@ test("a marker from after the promotion counts on a new node that has not follow
   const cluster = promoted(true);
   const marker = current(cluster);
   assert.deepEqual(ownMarker(cluster.state, { pointedAt: null, promotedUnder: null }, marker), marker);
+});
+
+test("WAL on the upstream's timelines precedes the promotion, unless an upgrade has used those numbers again", () => {
+  const cluster = promoted(true);
+  const { timeline, token } = cluster.state.origin ?? assert.fail();
+  const precedes = [timeline - 1, timeline, timeline + 1, null].map((one) => precedesPromotion(cluster.state, one));
+  assert.deepEqual(precedes, [true, true, false, false]);
+  const generation = {
+    number: 2,
+    token: { ...token, index: token.index + 1 },
+    operation: 1,
+    holders: [1],
+    endLsn: "0/500",
+  };
+  assert.equal(precedesPromotion({ ...cluster.state, generation }, timeline), false);
+  assert.equal(precedesPromotion(steadyCluster().state, 1), false);
 });
 
 test("only the first writer after a forced promotion disables the subscriptions", () => {
