@@ -166,12 +166,13 @@ export class Swaps {
     );
   }
 
-  /** True if every node needs a primary first: to be rewound, or for the WAL that lets it accept connections. */
+  /** True if every node needs a primary first: to be rewound or re-cloned, or for the WAL that lets it accept connections. */
   #hasNoCandidate(): boolean {
     const { truth, servers, world } = this.#cluster;
     const { lastWrite } = this.remote;
     return truth.members.filter(isElectable).every(({ id }) => {
       const server = servers[id];
+      if (server?.rejoin) return true;
       if (world.nowMs - (server?.rejectingSinceMs ?? never) > timeoutMs) return true;
       return server && lastWrite && !holds(lastWrite.branch, lastWrite.at + 1, server.branch, server.flushed);
     });
