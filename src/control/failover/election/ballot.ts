@@ -1,12 +1,19 @@
 /** Who takes part in an election, and whether the evidence suffices for the best of them. */
 
 import type { NodeId } from "../../../raft/types.js";
-import { hasSet, neededPositions } from "../../durability/rules.js";
+import { canSync, hasSet, neededPositions } from "../../durability/rules.js";
 import { continuesOrigin } from "../../standby-cluster/origin.js";
 import type { ControlState } from "../../state/control-state.js";
 import type { Member } from "../../state/member.js";
 import type { Recruit } from "../../state/promotion.js";
-import { isElectable, majorityOf, memberById, nodeName, whyNotElectable } from "../../state/queries.js";
+import {
+  isElectable,
+  majorityOf,
+  memberById,
+  nodeName,
+  unopenedPromotions,
+  whyNotElectable,
+} from "../../state/queries.js";
 import type { LeaderInput } from "../decisions.js";
 import { dataVoters, electors } from "../presence.js";
 import { isReserve } from "../quorum/sync-set.js";
@@ -23,8 +30,8 @@ export interface Ballot {
   /** True if an operator has accepted the shortfall. Only quorum mode has a guarantee to waive. */
   readonly isWaived: boolean;
   /**
-   * The nodes that take part. In quorum mode, these include the standbys that a second-site rule has left out of the set
-   * (`isReserve`), or all data voters if the guarantee is waived.
+   * The nodes that take part. In quorum mode, these include the standbys that may win from outside the set,
+   * or all data voters if the guarantee is waived.
    */
   readonly contenders: readonly Member[];
   /** The contenders that have reported a position, narrowed by `withOrigin`. */
@@ -33,11 +40,29 @@ export interface Ballot {
   readonly eligible: readonly Candidate[];
 }
 
+/**
+ * A member can usually fetch the WAL that only a node outside the set has. It cannot once a failed promotion has moved it to a
+ * timeline of its own, so the other node may then win. As with a reserve, its position does not count towards N - k.
+ */
 export function ballotOf(input: LeaderInput, recruit: Recruit, admitted: Admitted): Ballot {
+  const { state } = input;
+  const usual = ballotWith((member) => isReserve(state, member), input, recruit, admitted);
+  const hasFailedPromotion = hasSet(state.durability) && unopenedPromotions(state).length > 0;
+  if (usual.shortfall === null || usual.isWaived || !hasFailedPromotion) return usual;
+  const wider = ballotWith(canSync, input, recruit, admitted);
+  return wider.shortfall === null ? wider : usual;
+}
+
+function ballotWith(
+  mayWinFromOutside: (member: Member) => boolean,
+  input: LeaderInput,
+  recruit: Recruit,
+  admitted: Admitted,
+): Ballot {
   const { state } = input;
   const electorate = electors(input);
   const outsiders = dataVoters(input).filter((member) => !electorate.includes(member));
-  const regular = [...electorate, ...outsiders.filter((member) => isReserve(state, member))];
+  const regular = [...electorate, ...outsiders.filter(mayWinFromOutside)];
   const reported = candidatesAmong(admitted, regular);
   const continuing = withOrigin(state, recruit, reported);
   const counting = continuing.length > 0 ? continuing : reported;

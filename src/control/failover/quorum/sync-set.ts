@@ -79,12 +79,12 @@ export function isReserve(state: ControlState, member: Member): boolean {
 
 /**
  * Returns the set to commit together with the promotion of `chosen`, or undefined to keep the present one. Under a
- * second-site rule, the set depends on the primary's site.
+ * second-site rule, the set depends on the primary's site. Otherwise it changes only to take in a winner from outside.
  */
 export function setForPromotion(input: LeaderInput, chosen: Member): SyncSet | undefined {
   const { state } = input;
   const policy = quorumPolicy(state);
-  if (!hasSet(state.durability) || policy?.second_site === undefined) return undefined;
+  if (!hasSet(state.durability) || policy?.second_site === undefined) return withWinner(state, chosen);
   const isAlive = ({ id }: Member) => hasReportedPosition(input, id) || heardWithin(input, id, state.leaseMs / 2);
   const standbys = state.members.filter((member) => member !== chosen && canSync(member));
   const set = strongestSet(policy, chosen, standbys.filter(isAlive), input.raft.voters);
@@ -98,6 +98,14 @@ export function setForPromotion(input: LeaderInput, chosen: Member): SyncSet | u
   const others = [...state.durability.members, ...ids(standbys)].filter(mayConfirm);
   const members = [...new Set([chosen.id, ...others])].sort((a, b) => a - b);
   return members.length > 1 ? { members, acks: 1 } : undefined;
+}
+
+/** A node that an operator has forced enters the set with its promotion, which suspends the guarantee. */
+function withWinner({ durability, phase }: ControlState, { id }: Member): SyncSet | undefined {
+  const { members, acks } = durability;
+  const isForced = phase.kind === "recruit" && phase.allowDataLoss;
+  if (!hasSet(durability) || members.includes(id) || isForced) return undefined;
+  return { members: acks === 0 ? [id] : [...members, id].sort((a, b) => a - b), acks };
 }
 
 /** Returns the rule that keeps this standby in the set because no other member could replace it, or null. */

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { admit } from "../../../../../src/control/failover/election/admit.js";
 import { candidatesAmong, ceilingOf } from "../../../../../src/control/failover/election/evidence.js";
+import { setForPromotion } from "../../../../../src/control/failover/quorum/sync-set.js";
 import type { Report } from "../../../../../src/control/state/promotion.js";
 import { type Cluster, leaderInput, quorumCluster, steadyCluster } from "../../fixtures.js";
 import { type Change, elect, grantTo, heard, release, reports } from "../../leader-fixtures.js";
@@ -198,4 +199,21 @@ test("a restarted node does not outweigh the WAL with which an unopened primary 
   };
   const { evidence } = admit(leaderInput(cluster.state, { reports: reports(given), ...late }));
   assert.deepEqual(ceilingOf({ evidence }, 3), { kind: "ceiling", node: 3, token: first, lsn: "0/300" });
+});
+
+test("a node outside the set wins if it has WAL that a restarted member cannot fetch after its failed promotion", () => {
+  const cluster = quorumCluster(["a", "b", "c"], 1, [1, 2]);
+  const { first } = cluster;
+  cluster.begin();
+  assert.equal(elect(cluster, { 2: at(first, "0/200"), 3: at(first, "0/300") }, late), "promote 2");
+  cluster.promote(2, first);
+  cluster.grant();
+  cluster.begin();
+  const given = { 2: at(first, "0/200", { timeline: 3, isUnverified: true }), 3: at(first, "0/300") };
+  assert.equal(elect(cluster, given, late), "promote 3");
+  assert.deepEqual(setForPromotion(leaderInput(cluster.state), cluster.state.members[2] ?? assert.fail()), {
+    members: [1, 2, 3],
+    acks: 1,
+  });
+  assert.match(elect(cluster, { 3: given[3] }, late), /would need 1 more of a, b/);
 });
