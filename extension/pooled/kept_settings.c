@@ -194,9 +194,6 @@ pg_replica_keep_settings(List *names)
 		if (setting != NULL && ensure_reported(setting))
 			kept = lappend(kept, setting);
 	}
-	/* Drivers choose these at login, so RESET ALL would not change them on a direct connection either. */
-	pg_replica_find_setting("application_name")->flags |= GUC_NO_RESET_ALL;
-	pg_replica_find_setting("client_encoding")->flags |= GUC_NO_RESET_ALL;
 	MemoryContextSwitchTo(caller);
 }
 

@@ -27,14 +27,16 @@
 #include "utils/varlena.h"
 
 #include "base/common.h"
+#include "base/settings.h"
 #include "pooled/failed_copy.h"
 #include "pooled/kept_settings.h"
 #include "pooled/leftovers.h"
 #include "pooled/pooled_plans.h"
 #include "pooled/pooled_session.h"
 
-/* In pg_replica.pooler_keeps, this stands for named prepared statements. The other words are settings. */
+/* In pg_replica.pooler_keeps, these stand for named prepared statements and for session mode. The other words are settings. */
 #define STATEMENTS "statements"
+#define SESSION "session"
 
 #define USE_PRIMARY "Connect to the primary address."
 #define USE_TRANSACTION_LOCK \
@@ -71,6 +73,9 @@ static uint8 function_kinds[FirstGenbkiObjectId];
 
 static char *pooler_keeps;
 static bool is_pooled = false;
+
+/* In session mode nothing is refused. PgBouncer still needs the reports, to know what its reset between two clients has undone. */
+static bool keeps_session = false;
 static bool has_committed = false;
 
 /* True if anything but queries with harmless built-in functions has run since the session was last idle. */
@@ -144,7 +149,8 @@ static void
 process_utility(UTILITY_PARAMETERS)
 {
 	const Node *node = statement->utilityStmt;
-	bool		copies_in = IsA(node, CopyStmt) && ((const CopyStmt *) node)->is_from && ((const CopyStmt *) node)->filename == NULL;
+	bool		copies_in = !keeps_session && IsA(node, CopyStmt) &&
+		((const CopyStmt *) node)->is_from && ((const CopyStmt *) node)->filename == NULL;
 	ErrorContextCallback copy_frame;
 
 	may_have_state |= !IsA(node, TransactionStmt);
@@ -161,7 +167,7 @@ process_utility(UTILITY_PARAMETERS)
 			return;
 		}
 	}
-	if (!pg_replica_is_pooler_query(debug_query_string))
+	if (!keeps_session && !pg_replica_is_pooler_query(debug_query_string))
 		check_utility(node);
 	if (copies_in)
 		pg_replica_watch_copy(&copy_frame);
@@ -290,10 +296,18 @@ put_message(char type, const char *body, size_t length)
 	return previous_methods->putmessage(type, body, length);
 }
 
+static int
+put_message_in_session_mode(char type, const char *body, size_t length)
+{
+	if (type == 'Z' && body[0] == 'I')
+		pg_replica_report_settings();
+	return previous_methods->putmessage(type, body, length);
+}
+
 /* ---- marking ---- */
 
 static void
-install_hooks(void)
+install_guards(bool keeps_statements)
 {
 	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
 
@@ -301,14 +315,23 @@ install_hooks(void)
 	MemoryContextSwitchTo(caller);
 	for (int i = 0; i < lengthof(stateful_functions); i++)
 		function_kinds[fmgr_internal_function(stateful_functions[i].symbol)] = stateful_functions[i].kind;
-	previous_utility = ProcessUtility_hook;
-	ProcessUtility_hook = process_utility;
 	previous_object_access = object_access_hook;
 	object_access_hook = object_access;
 	RegisterXactCallback(transaction_callback, NULL);
+	pg_replica_watch_plans(keeps_statements);
+	/* Drivers choose these at login, so RESET ALL would not change them on a direct connection either. */
+	pg_replica_find_setting("application_name")->flags |= GUC_NO_RESET_ALL;
+	pg_replica_find_setting("client_encoding")->flags |= GUC_NO_RESET_ALL;
+}
+
+static void
+install_hooks(void)
+{
+	previous_utility = ProcessUtility_hook;
+	ProcessUtility_hook = process_utility;
 	previous_methods = PqCommMethods;
 	methods = *PqCommMethods;
-	methods.putmessage = put_message;
+	methods.putmessage = keeps_session ? put_message_in_session_mode : put_message;
 	PqCommMethods = &methods;
 }
 
@@ -324,9 +347,13 @@ assign_keeps(const char *newval, void *extra)
 		!SplitIdentifierString(pstrdup(newval), ',', &words))
 		return;
 	foreach(cell, words)
+	{
 		keeps_statements |= strcmp(lfirst(cell), STATEMENTS) == 0;
+		keeps_session |= strcmp(lfirst(cell), SESSION) == 0;
+	}
 	pg_replica_keep_settings(words);
-	pg_replica_watch_plans(keeps_statements);
+	if (!keeps_session)
+		install_guards(keeps_statements);
 	install_hooks();
 	is_pooled = true;
 }

@@ -96,6 +96,7 @@ fetch_test_programs() {
   scripts/test-tools/drivers.sh >/dev/null
   scripts/test-tools/container-tools.sh >/dev/null
   scripts/debian-programs.sh patroni check_patroni vip-manager pgbouncer pgbackrest >/dev/null
+  scripts/debian-programs.sh --unstable pgbouncer >/dev/null
 }
 
 # Arguments are passed to "npm run tests". Where it can, it keeps the servers' files in memory, which saves disk I/O.

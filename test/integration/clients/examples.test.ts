@@ -117,33 +117,39 @@ const withoutStatements: Partial<Record<ExampleName, string>> = {
 };
 
 for (const isRecent of [false, true])
-  scenario(`every driver works in transaction mode with Debian ${isRecent ? 13 : 12}'s PgBouncer`, async (cluster) => {
-    const proxies = await TestPooler.startProgram(cluster, isRecent ? debianProgram("pgbouncer") : null);
-    try {
-      if (isRecent) await proxies.restartPgbouncer();
-      const sql = async (text: string) => (await psql(cluster, cluster.connectionString(), text)).out;
-      await sql("DROP TABLE IF EXISTS visits; CREATE TABLE visits (page text)");
-      const run = (driver: ExampleName, program: Program, env = {}, isAdapted = !isRecent || driver === "lib/pq") => {
-        const place = `127.0.0.1:${proxies.port}/postgres`;
-        const uri =
-          driver === "jdbc"
-            ? `jdbc:postgresql://${place}?sslmode=require&user=${cluster.user}`
-            : `postgresql://${cluster.user}@${place}?sslmode=${driver === "node-postgres" ? "no-verify" : "require"}`;
-        const more = isAdapted ? (withoutStatements[driver] ?? "") : "";
-        return runProgram(program, { uri: uri + more, password: cluster.password, env });
-      };
-      let count = 0;
-      for (const driver of [...driverNames, ...goDrivers]) {
-        const own = (frameworks as Partial<Record<ExampleName, Program>>)[driver];
-        const out = await run(driver, own ?? exampleOf(driver));
-        assert.equal(await sql("SELECT count(*) FROM visits"), String(++count), driver);
-        if (own !== undefined) assert.equal(Number.parseInt(out, 10), count, driver);
+  scenario(
+    `every driver works in transaction mode with Debian ${isRecent ? "unstable" : 12}'s PgBouncer`,
+    async (cluster) => {
+      const proxies = await TestPooler.startProgram(
+        cluster,
+        isRecent ? debianProgram("pgbouncer", { isUnstable: true }) : null,
+      );
+      try {
+        if (isRecent) await proxies.restartPgbouncer();
+        const sql = async (text: string) => (await psql(cluster, cluster.connectionString(), text)).out;
+        await sql("DROP TABLE IF EXISTS visits; CREATE TABLE visits (page text)");
+        const run = (driver: ExampleName, program: Program, env = {}, isAdapted = !isRecent || driver === "lib/pq") => {
+          const place = `127.0.0.1:${proxies.port}/postgres`;
+          const uri =
+            driver === "jdbc"
+              ? `jdbc:postgresql://${place}?sslmode=require&user=${cluster.user}`
+              : `postgresql://${cluster.user}@${place}?sslmode=${driver === "node-postgres" ? "no-verify" : "require"}`;
+          const more = isAdapted ? (withoutStatements[driver] ?? "") : "";
+          return runProgram(program, { uri: uri + more, password: cluster.password, env });
+        };
+        let count = 0;
+        for (const driver of [...driverNames, ...goDrivers]) {
+          const own = (frameworks as Partial<Record<ExampleName, Program>>)[driver];
+          const out = await run(driver, own ?? exampleOf(driver));
+          assert.equal(await sql("SELECT count(*) FROM visits"), String(++count), driver);
+          if (own !== undefined) assert.equal(Number.parseInt(out, 10), count, driver);
+        }
+        const serializable = run("jdbc", frameworks.jdbc, { ISOLATION: "TRANSACTION_SERIALIZABLE" });
+        if (isRecent) assert.match(await serializable, / serializable$/m);
+        else await assert.rejects(serializable, /cannot change "default_transaction_isolation"/);
+        if (isRecent) await assert.rejects(run("lib/pq", exampleOf("lib/pq"), {}, false), /unnamed prepared statement/);
+      } finally {
+        await proxies.stop();
       }
-      const serializable = run("jdbc", frameworks.jdbc, { ISOLATION: "TRANSACTION_SERIALIZABLE" });
-      if (isRecent) assert.match(await serializable, / serializable$/m);
-      else await assert.rejects(serializable, /cannot change "default_transaction_isolation"/);
-      if (isRecent) await assert.rejects(run("lib/pq", exampleOf("lib/pq"), {}, false), /unnamed prepared statement/);
-    } finally {
-      await proxies.stop();
-    }
-  });
+    },
+  );

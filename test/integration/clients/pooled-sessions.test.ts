@@ -41,7 +41,7 @@ scenario("PgBouncer leaves the reset to a server that guards its sessions", asyn
   await ask(cluster, "a", "CREATE TABLE notes (id serial PRIMARY KEY, parent int REFERENCES notes)");
   await ask(cluster, "a", "CREATE VIEW fixed AS SELECT 1 AS id");
   old = await TestPooler.start(cluster);
-  recent = await TestPooler.startProgram(cluster, debianProgram("pgbouncer"));
+  recent = await TestPooler.startProgram(cluster, debianProgram("pgbouncer", { isUnstable: true }));
   for (const pooler of [old, recent]) {
     const { local, version } = poolerPaths(pooler.directory);
     appendFileSync(local, "default_pool_size = 1\n");
@@ -280,4 +280,12 @@ scenario("a role in session mode keeps its state, and that of the other roles is
     await client.query("SET ROLE pg_monitor");
     assert.equal(await queryValue(client, "SELECT current_user"), "pg_monitor");
   });
+  // The pool has one connection, which PgBouncer resets between these clients.
+  const shown = "SELECT current_setting('search_path') || ' ' || current_setting('lock_timeout')";
+  const own = "-c search_path=ann -c lock_timeout=7s";
+  for (const options of [own, own, "", own])
+    assert.equal(
+      await withClient({ ...recent.config, options }, (client) => queryValue(client, shown)),
+      options === own ? "ann 7s" : '"$user", public 0',
+    );
 });

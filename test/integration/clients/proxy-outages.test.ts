@@ -62,7 +62,11 @@ async function startProxies(cluster: DemoCluster, primary: DemoNode): Promise<Ro
     { name: "HAProxy", config: proxied(write), sql },
     { name: "HAProxy's read port", config: proxied(read), sql: "SELECT 1 / pg_is_in_recovery()::int" },
     { name: "PgBouncer", config: await pooled(null), sql },
-    { name: "Debian 13's PgBouncer", config: await pooled(debianProgram("pgbouncer")), sql },
+    {
+      name: "Debian unstable's PgBouncer",
+      config: await pooled(debianProgram("pgbouncer", { isUnstable: true })),
+      sql,
+    },
   ];
 }
 

@@ -100,7 +100,7 @@ test("PgBouncer's own reset is off only where the library is known to guard ever
       running,
       isGuarded,
     );
-    return [connectQuery !== null, resetsAlways];
+    return [!connectQuery.includes("= 'session,"), resetsAlways];
   };
   assert.deepEqual(policy("; pool_mode = session"), [true, false]);
   assert.deepEqual(policy("", false), [true, true]);
@@ -114,7 +114,7 @@ test("PgBouncer's own reset is off only where the library is known to guard ever
 
 test("the connect_query names only what the running PgBouncer keeps, and fits into its buffer", () => {
   const query = (version: string, extraParameters: string, ini = "") =>
-    sessionPolicy(ini, { version, extraParameters }, true).connectQuery ?? assert.fail();
+    sessionPolicy(ini, { version, extraParameters }, true).connectQuery;
   assert.doesNotMatch(query("1.18.0", "", "track_extra_parameters = search_path"), /statements|search_path/);
   assert.doesNotMatch(query("1.24.1", "it's", "max_prepared_statements = 0"), /statements|it's/);
   assert.match(query("1.26.1", extraParameters.join()), /statements,.*,search_path,.*,statement_timeout'/);

@@ -36,8 +36,7 @@ export interface RunningPgbouncer {
 }
 
 export interface SessionPolicy {
-  /** Null if any pool may be in session mode, where clients keep their state. */
-  readonly connectQuery: string | null;
+  readonly connectQuery: string;
   /** True if PgBouncer must reset a session after each transaction. */
   readonly resetsAlways: boolean;
 }
@@ -55,7 +54,6 @@ export function isAtLeast(version: string, wanted: string): boolean {
 export function sessionPolicy(ini: string, running: RunningPgbouncer | null, isGuarded: boolean): SessionPolicy {
   const lines = ini.replace(/^\s*[;#].*/gm, "");
   const last = (name: string) => iniSetting(lines, name);
-  if (last("pool_mode") === "session") return { connectQuery: null, resetsAlways: true };
   const sessionRoles = rolesInSessionMode(lines);
   // The databases of local.ini have no such connect_query.
   const hasOwnDatabases = (lines.match(/^\s*\[databases\]/gm)?.length ?? 0) > 1;
@@ -70,7 +68,10 @@ export function sessionPolicy(ini: string, running: RunningPgbouncer | null, isG
     ...extraParameters.split(/[\s,]+/).filter((name) => /^\w+$/.test(name)),
   ]);
   const list = `${[...kept].join()},`.slice(0, maxListLength).replace(/,\w*$/, "");
-  if (sessionRoles.length > 0) return { connectQuery: markExcept(sessionRoles, list), resetsAlways };
+  // The library then refuses nothing. It only reports settings, or PgBouncer would take those that it has reset for still set.
+  const inSessionMode = `SET pg_replica.pooler_keeps = 'session,${list}'`;
+  if (last("pool_mode") === "session") return { connectQuery: inSessionMode, resetsAlways: true };
+  if (sessionRoles.length > 0) return { connectQuery: markByRole(sessionRoles, list) ?? inSessionMode, resetsAlways };
   // Before 1.22, PgBouncer does not restore an empty name, so a client without one would get the previous client's.
   const name = resetsAlways || isAtLeast(version, "1.22") ? "" : "SET application_name = pooled; ";
   const mark = `${name}SET pg_replica.pooler_keeps = '${list}'`;
@@ -86,10 +87,11 @@ function rolesInSessionMode(ini: string): string[] {
   return [...entries].map(([, role = ""]) => role);
 }
 
-/** Marks the sessions of all other roles. Returns null if a name would need quoting, or the names do not fit. */
-function markExcept(roles: readonly string[], list: string): string | null {
+/** `roles` are in session mode. Returns null if a name would need quoting, or the names do not fit. */
+function markByRole(roles: readonly string[], list: string): string | null {
   const names = roles.map((role) => `'${role}'`).join();
-  const query = `SELECT pg_catalog.set_config('pg_replica.pooler_keeps', '${list}', false) WHERE session_user NOT IN (${names})`;
+  const mode = `CASE WHEN session_user IN (${names}) THEN 'session,' END`;
+  const query = `SELECT pg_catalog.set_config('pg_replica.pooler_keeps', pg_catalog.concat(${mode}, '${list}'), false)`;
   return roles.every((role) => /^[\w.@-]+$/.test(role)) && query.length <= maxQueryLength ? query : null;
 }
 
