@@ -21,11 +21,13 @@ test("a PgBouncer that does not answer fails the request after 2 s, with an erro
   });
 });
 
-test("an idle transaction on a former primary ends, although PgBouncer 1.26 does not apply query_timeout to it", async (t) => {
+test("with a recent PgBouncer, busy connections end without query_timeout, which would fail the waiting clients", async (t) => {
   let busy = 1;
   t.mock.method(pg.Client.prototype, "connect", async () => {});
   t.mock.method(pg.Client.prototype, "query", async (command: string) => {
-    if (Number(/^SET idle_transaction_timeout = '(.*)'$/.exec(command)?.[1]) > 0) busy = 0;
+    assert.doesNotMatch(command, /query_timeout/);
+    if (command === "SHOW CONFIG") return { rows: [{ key: "transaction_timeout", value: "0" }] };
+    if (Number(/^SET transaction_timeout = '(.*)'$/.exec(command)?.[1]) > 0) busy = 0;
     return { rows: command === "SHOW POOLS" ? [{ database: "app", sv_active: busy }] : [] };
   });
   const console = new AdminConsole("/proxy", 6432);

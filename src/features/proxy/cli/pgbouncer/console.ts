@@ -107,14 +107,14 @@ export class AdminConsole {
     // Between their transactions, the connections of a session pool are closed only if they are marked as obsolete.
     await this.#query("RECONNECT");
     await this.#query("SET server_fast_close = 1");
+    // Version 1.25 added transaction_timeout, which also ends a password lookup, and spares all waiting clients.
+    const isRecent = "transaction_timeout" in (await this.settings());
+    const setting = isRecent ? "transaction_timeout" : "query_timeout";
     // query_timeout applies to waiting clients too. The first round spares those that arrived during the pause.
-    for (const timeoutMs of [() => performance.now() - pausedAtMs + 5 * pollMs, () => 1]) {
+    for (const timeoutMs of [() => (isRecent ? 1 : performance.now() - pausedAtMs + 5 * pollMs), () => 1]) {
       for (const untilMs = performance.now() + maintenanceMs; performance.now() < untilMs; await sleep(pollMs)) {
         if ((await countBusy()) === 0) return busy;
-        const seconds = (timeoutMs() / 1000).toFixed(3);
-        await this.#query(`SET query_timeout = '${seconds}'`);
-        // From version 1.26 on, query_timeout spares a transaction between its statements.
-        await this.#query(`SET idle_transaction_timeout = '${seconds}'`);
+        await this.#query(`SET ${setting} = '${(timeoutMs() / 1000).toFixed(3)}'`);
       }
     }
     return busy;
