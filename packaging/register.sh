@@ -21,9 +21,15 @@ has_systemd() { [ -d /run/systemd/system ]; }
 
 provides_unit() { [ "$(head -n 1 "$unit_dir/$1" 2>/dev/null)" = "$marker" ]; }
 
+remove_pgbouncer() {
+  if update-alternatives --display pg_replica-pgbouncer >/dev/null 2>&1; then
+    update-alternatives --remove pg_replica-pgbouncer "$pgbouncer"
+  fi
+}
+
 # Of several packages, the one with the newest PgBouncer provides it. Version 1.26.2 has the priority 12602.
 add_pgbouncer() {
-  [ -n "$pgbouncer_version" ] || return 0
+  if [ -z "$pgbouncer_version" ]; then remove_pgbouncer; return; fi
   mkdir -p /usr/libexec/pg_replica
   update-alternatives --install /usr/libexec/pg_replica/pgbouncer pg_replica-pgbouncer "$pgbouncer" \
     "$(echo "$pgbouncer_version" | { IFS=. read -r major minor patch; echo $((major * 10000 + minor * 100 + patch)); })"
@@ -90,7 +96,7 @@ remove() {
   rename_listing "$listing" "$listing.unlisted"
   rm -f "$share/launcher.cache"
   update-alternatives --remove pg_replica "$bindir/pg_replica"
-  if [ -n "$pgbouncer_version" ]; then update-alternatives --remove pg_replica-pgbouncer "$pgbouncer"; fi
+  remove_pgbouncer
   for unit in $units; do
     if has_systemd; then stop_if_ours "$unit"; fi
     if provides_unit "$unit"; then rm "$unit_dir/$unit"; fi

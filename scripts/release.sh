@@ -12,6 +12,7 @@
 #   --all                   also build the RPMs, the Helm chart and the manual
 #   --runtime DIR           include the Node.js at DIR/bin/node (default: download the pinned official build)
 #   --skip-node-check       do not ask Debian's mirror whether Node.js may lack security fixes
+#   --allow-system-pgbouncer  publish Debian packages without PgBouncer if none could be downloaded
 #   --no-build              only add the given packages, and write and sign the indexes again
 #   --fast                  do not compress the packages
 # Each DEB is a further package from scripts/package.sh --cluster, such as one that was built on another release of Ubuntu.
@@ -24,7 +25,7 @@ for part in signing folder build apt rpm chart ansible index-page; do source "sc
 
 key="" base_url="" output=$PWD/dist/release passphrase_file="" release=1 runtime=""
 suites=() majors=() given_debs=() package_options=()
-building=true building_all=false checking_node=true
+building=true building_all=false checking_node=true needs_pgbouncer=true
 
 parse_options() {
   while [ $# -gt 0 ]; do
@@ -34,6 +35,7 @@ parse_options() {
       --fast) package_options+=(--fast); shift; continue ;;
       --all) building_all=true; shift; continue ;;
       --no-build) building=false; shift; continue ;;
+      --allow-system-pgbouncer) needs_pgbouncer=false; shift; continue ;;
       --skip-node-check) checking_node=false; shift; continue ;;
       --key | --base-url | --output | --passphrase-file | --pg | --release | --suite | --runtime)
         [ -n "${2:-}" ] || die "option $1 needs a value" ;;
@@ -99,15 +101,13 @@ check_release() {
 }
 
 build_release() {
-  local suite file files
+  local suite file files pgbouncer pgbouncers=()
   install_npm_packages
   if "$building_all"; then
     say "building the manual"
     scripts/site.sh "$staged/docs" "$base_url/docs/" >&2
     add_chart
   fi
-  scripts/sbom.sh "$node_version" >"$work/pg_replica-$version-$release.cdx.json"
-  add_file "$work/pg_replica-$version-$release.cdx.json" sbom
   if [ ${#suites[@]} = 0 ]; then
     build_here "$work/built"
   else
@@ -115,7 +115,17 @@ build_release() {
     for suite in "${suites[@]}"; do build_in_debian "$suite" "$work/built/$suite"; done
   fi
   mapfile -t files < <(built_packages)
-  for file in "${files[@]}"; do "add_${file##*.}" "$file"; done
+  for file in "${files[@]}"; do
+    if [[ $file = *.deb ]]; then
+      pgbouncer=$(dpkg-deb --field "$file" Pgbouncer-Version)
+      [ -n "$pgbouncer" ] || ! "$needs_pgbouncer" || die "the packages have no PgBouncer, and the distribution's may not be safe" \
+        "Set PGDG_MIRROR to a mirror of apt.postgresql.org, or add --allow-system-pgbouncer."
+      pgbouncers+=("$pgbouncer")
+    fi
+    "add_${file##*.}" "$file"
+  done
+  scripts/sbom.sh "$node_version" "${pgbouncers[@]}" >"$work/pg_replica-$version-$release.cdx.json"
+  add_file "$work/pg_replica-$version-$release.cdx.json" sbom
 }
 
 # In the order of the suites. Of two RPMs with one name, such as the proxy's, the first is kept.

@@ -70,7 +70,7 @@ build_in_debian() {
     "${apt_options[@]}" --dpkgopt=force-unsafe-io \
     --customize-hook="tar-in ${work@Q}/source.tar /root" \
     --customize-hook='chroot "$1" env -i PATH=/root/runtime/bin:/usr/sbin:/usr/bin HOME=/root LANG=C.UTF-8 \
-      http_proxy="${http_proxy:-}" https_proxy="${https_proxy:-}" '"$command" \
+      http_proxy="${http_proxy:-}" https_proxy="${https_proxy:-}" PGDG_MIRROR="${PGDG_MIRROR:-}" '"$command" \
     --customize-hook="sync-out /out ${2@Q}" \
     "$1" /dev/null ${mirror:+"$mirror"} </dev/null >&2 ||
     die "could not build the packages for Debian $1" "The messages above give the cause. \"$output\" is unchanged."

@@ -63,7 +63,7 @@ export function testFromClone(release: Release): void {
       `rm /etc/os-release; printf '%s\\n' ID=ubuntu 'VERSION_ID="24.04"' VERSION_CODENAME=noble > /etc/os-release
       apt-get install -y --no-install-recommends gpg gpg-agent >&2
       gpg --batch --passphrase '' --quick-generate-key throwaway ed25519 sign never
-      scripts/release.sh --key throwaway --base-url http://127.0.0.1 --pg ${release.major} --fast >&2
+      scripts/release.sh --allow-system-pgbouncer --key throwaway --base-url http://127.0.0.1 --pg ${release.major} --fast >&2
       gpgconf --kill gpg-agent; command -v mmdebstrap rpm helm mkdocs || true
       grep -h ^Version: dist/release/apt/dists/noble/main/*/Packages`,
     );

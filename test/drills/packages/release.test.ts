@@ -62,7 +62,7 @@ describe("a complete release", { skip: containerProblem }, () => {
     const runtime = process.env.PG_REPLICA_DRILL_NODE;
     const names = await execute(
       shell(`output=$(mktemp -d); trap 'rm -r "$output"' EXIT
-        scripts/package.sh --fast --output "$output" ${runtime ? `--runtime '${runtime}'` : ""} | sed 's|.*/||'`),
+        PGDG_MIRROR=file:///missing scripts/package.sh --fast --output "$output" ${runtime ? `--runtime '${runtime}'` : ""} | sed 's|.*/||'`),
     );
     assert.match(names, /^postgresql-\d+-pg-replica_[\d.]+-1_\w+\.deb\npg_replica_\d+-[\d.]+-1\.\w+\.rpm$/);
   });

@@ -15,7 +15,7 @@ export async function releasedRepository(): Promise<Repository> {
     await createKey(join(path, "secret.asc"));
     await execute(
       shell(`cd '${path}'; tar -C source -xf '${source}/source.tar'
-        source/scripts/release.sh --key secret.asc --base-url http://127.0.0.1 --output public --fast ${runtime} \
+        PGDG_MIRROR=file:///missing source/scripts/release.sh --allow-system-pgbouncer --key secret.asc --base-url http://127.0.0.1 --output public --fast ${runtime} \
           --all --suite bookworm --suite trixie
         rm -r source`),
     );

@@ -138,7 +138,13 @@ export class Repository {
   /** The packages of a test include whichever Node.js conda-forge has. */
   async #publish(releaseArguments: readonly string[]): Promise<void> {
     const options = ["--key", this.key, "--base-url", this.url, "--output", this.folder];
-    await execute(["scripts/release.sh", "--skip-node-check", ...options, ...releaseArguments]);
+    await execute([
+      "scripts/release.sh",
+      "--skip-node-check",
+      "--allow-system-pgbouncer",
+      ...options,
+      ...releaseArguments,
+    ]);
   }
 
   #newServer(): Server {

@@ -12,7 +12,7 @@ import { hasSystemd } from "../../../../cli/setup/runner.js";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
 import { poolerPaths, versionIni } from "../directory/files.js";
 import { anyClient, poolerHba } from "../directory/hba.js";
-import { newestPgbouncer, packagedPgbouncer } from "../processes/pgbouncer.js";
+import { findPgbouncer, packagedPgbouncer } from "../processes/pgbouncer.js";
 import { unitProgram } from "../processes/services.js";
 
 /** Up to 0.9.0, these commands belonged to `pg_replica pgbouncer`. The second group is the program's file. */
@@ -56,8 +56,8 @@ export function migrateInstalledUnits(): void {
 }
 
 /**
- * Returns false if the directory has no unit of a proxy. The units change to our packages' PgBouncer if it is newer, also because
- * apt may remove the system's one, which release 0.10.0 depended on.
+ * Returns false if the directory has no unit of a proxy. The units change to our packages' PgBouncer, and back to the
+ * system's if no package has one any more.
  */
 export function migrateUnits(
   directory: string,
@@ -75,7 +75,8 @@ export function migrateUnits(
       .replace(formerCommand, (all, start, file) => (isOwnProgram(file) ? `${start} proxy` : all))
       .replace(
         poolerCommand,
-        (_, start, program) => start + newestPgbouncer(program === packaged ? undefined : program, packaged),
+        (_, start, program) =>
+          start + (program === packaged || existsSync(packaged) ? findPgbouncer(packaged) : program),
       );
     if (after !== before) replaceFileDurably(unit, after, 0o644);
   }

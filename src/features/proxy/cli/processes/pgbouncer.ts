@@ -1,5 +1,6 @@
 /** Facts about the installed or the running PgBouncer. */
 import { spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
 import { readFileIfThere } from "../../../../storage/durable-file.js";
 import { poolerPaths } from "../directory/files.js";
 import { isAtLeast } from "../directory/sessions.js";
@@ -8,10 +9,9 @@ import { findProgram } from "./programs.js";
 /** The PgBouncer that our Debian packages include (packaging/register.sh). */
 export const packagedPgbouncer = "/usr/libexec/pg_replica/pgbouncer";
 
-/** Returns `other` unless the packages' PgBouncer is newer, or `other` is missing. The system's one gets its security updates by itself. */
-export function newestPgbouncer(other = findProgram("pgbouncer"), packaged = packagedPgbouncer): string {
-  const version = pgbouncerVersion(packaged);
-  return version === null || isAtLeast(pgbouncerVersion(other) ?? "", version) ? other : packaged;
+/** Prefers the packages' PgBouncer, because nothing keeps apt from removing the system's one. */
+export function findPgbouncer(packaged = packagedPgbouncer): string {
+  return existsSync(packaged) ? packaged : findProgram("pgbouncer");
 }
 
 /** Such as "1.18.0". Null if the program is not installed. */

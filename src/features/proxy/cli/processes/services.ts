@@ -12,7 +12,7 @@ import { readFileIfThere, removeFileSync, replaceFileDurably } from "../../../..
 import { noPrimaryIni, poolerPaths, unitName } from "../directory/files.js";
 import { haproxyArguments } from "../directory/haproxy-files.js";
 import type { PendingChanges } from "../directory/pending-changes.js";
-import { newestPgbouncer } from "./pgbouncer.js";
+import { findPgbouncer } from "./pgbouncer.js";
 import { findProgram } from "./programs.js";
 
 export interface ProxyService {
@@ -102,7 +102,7 @@ export function proxyServices(
       // HAProxy clears O_APPEND, so it would overwrite the others' lines in the common file.
       logFile: `/var/log/pg_replica-haproxy-${port}.log`,
     },
-    pgbouncer: proxy(name, `PgBouncer for pg_replica on port ${port}`, [newestPgbouncer(), paths.config], {
+    pgbouncer: proxy(name, `PgBouncer for pg_replica on port ${port}`, [findPgbouncer(), paths.config], {
       ExecStartPre: [checkMachine, `/bin/rm -f ${paths.pid}`, `-/bin/sh -c "${forgetPrimary}"`],
       ExecReload: "/bin/kill -HUP $MAINPID",
       KillSignal: "SIGINT",

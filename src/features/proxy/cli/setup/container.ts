@@ -25,7 +25,7 @@ import { type ControllerSettings, poolerPaths } from "../directory/files.js";
 import { writeProxySettings } from "../directory/haproxy-files.js";
 import { applyOptions, defaultProxySettings, type ProxyOptions, type ProxySettings } from "../directory/settings.js";
 import { findRoute, movedAgents, NoRouteError } from "../nodes/route-client.js";
-import { newestPgbouncer, pgbouncerVersion, vulnerabilityNotice } from "../processes/pgbouncer.js";
+import { findPgbouncer, pgbouncerVersion, vulnerabilityNotice } from "../processes/pgbouncer.js";
 import { logIn, namesOfKey, register, servedRoles } from "./credentials.js";
 import { type GenerateOptions, readInputs, writeDirectory } from "./generate.js";
 import { type ProxyToken, parseProxyToken, readToken, refuseRoles } from "./token.js";
@@ -72,7 +72,7 @@ export async function runContainerPooler(options: ContainerOptions, terminal: Te
   writeDirectory(inputs, { ...access, trust }, { primary, agents, isUpgraded, isReplaceable: true });
   replaceFileDurably(poolerPaths(options.directory).local, local);
   if (proxy !== null) writeProxySettings(options.directory, proxy);
-  for (const line of vulnerabilityNotice(pgbouncerVersion(newestPgbouncer()), options.poolMode)) terminal.note(line);
+  for (const line of vulnerabilityNotice(pgbouncerVersion(findPgbouncer()), options.poolMode)) terminal.note(line);
 }
 
 async function findPrimary(controller: ControllerSettings): Promise<Found> {

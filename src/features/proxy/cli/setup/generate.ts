@@ -25,7 +25,7 @@ import { describeSource, type Sources, saveSources } from "../directory/renewals
 import { type KeyPair, selfSignedKeyPair } from "../directory/self-signed.js";
 import { sessionPolicy } from "../directory/sessions.js";
 import { writePoolerTrust, writePublicCa } from "../directory/trust-files.js";
-import { newestPgbouncer, pgbouncerVersion } from "../processes/pgbouncer.js";
+import { findPgbouncer, pgbouncerVersion } from "../processes/pgbouncer.js";
 import { type Credentials, namesOfKey, obtainCredentials } from "./credentials.js";
 
 export interface GenerateOptions
@@ -113,7 +113,7 @@ function writeFirstTarget(
   { isGuarded, isUpgraded }: Required<Guards>,
 ) {
   const paths = poolerPaths(directory);
-  const version = pgbouncerVersion(newestPgbouncer()) ?? "";
+  const version = pgbouncerVersion(findPgbouncer()) ?? "";
   const before = readFileIfThere(paths.version) ?? "";
   const text = (resetsAlways: boolean) =>
     versionIni(version, before, { resetsAlways, tracksMore: isUpgraded && before === "" });

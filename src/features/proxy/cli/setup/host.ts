@@ -10,7 +10,7 @@ import { checkLayout, readControllerSettings } from "../directory/files.js";
 import { bindAddresses } from "../directory/haproxy-files.js";
 import { installedDirectories } from "../directory/installed.js";
 import { listenAddress, type ProxySettings, readProxySettings } from "../directory/settings.js";
-import { newestPgbouncer } from "../processes/pgbouncer.js";
+import { findPgbouncer } from "../processes/pgbouncer.js";
 import { findProgram } from "../processes/programs.js";
 import { requireOwnDirectory } from "./generate.js";
 
@@ -64,7 +64,7 @@ export function isUnusedPooler(config: string, port: number): boolean {
 }
 
 function requirePrograms(): void {
-  const programs = { haproxy: findProgram("haproxy"), pgbouncer: newestPgbouncer() };
+  const programs = { haproxy: findProgram("haproxy"), pgbouncer: findPgbouncer() };
   const missing = Object.entries(programs).flatMap(([name, path]) => (existsSync(path) ? [] : name));
   if (missing.length > 0) {
     const hint = `Run "apt-get install ${missing.join(" ")}", or the same with dnf.`;

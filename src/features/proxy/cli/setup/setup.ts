@@ -27,7 +27,7 @@ import {
 import { plannedVerification, publicDirectory } from "../directory/trust-files.js";
 import { tryConnect } from "../nodes/lost-servers.js";
 import { movedAgents, noAnswerHint } from "../nodes/route-client.js";
-import { newestPgbouncer, pgbouncerVersion } from "../processes/pgbouncer.js";
+import { findPgbouncer, pgbouncerVersion } from "../processes/pgbouncer.js";
 import { runProxyServices, serviceManager } from "../processes/services.js";
 import { type CertificateFiles, writeProxyDirectory } from "./directory.js";
 import { readCertificate } from "./generate.js";
@@ -130,7 +130,7 @@ export async function runProxySetup(
   terminal.print(
     flags.start ? serviceManager().summary : `To run the proxies, install and start the units in ${directory}.`,
   );
-  terminal.print(describeAddresses(settings, written.keyId, pgbouncerVersion(newestPgbouncer())));
+  terminal.print(describeAddresses(settings, written.keyId, pgbouncerVersion(findPgbouncer())));
   if (!flags.isPartOfSetup) terminal.print(describeConnecting(settings, written.verification));
   const url = applicationUrl(settings, written.verification);
   return {
