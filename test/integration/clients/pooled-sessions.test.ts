@@ -281,8 +281,8 @@ scenario("a role in session mode keeps its state, and that of the other roles is
     assert.equal(await queryValue(client, "SELECT current_user"), "pg_monitor");
   });
   // The pool has one connection, which PgBouncer resets between these clients.
-  const shown = "SELECT current_setting('search_path') || ' ' || current_setting('lock_timeout')";
-  const own = "-c search_path=ann -c lock_timeout=7s";
+  const shown = "SELECT current_setting('search_path') || ' ' || current_setting('statement_timeout')";
+  const own = "-c search_path=ann -c statement_timeout=7s";
   for (const options of [own, own, "", own])
     assert.equal(
       await withClient({ ...recent.config, options }, (client) => queryValue(client, shown)),
