@@ -44,8 +44,15 @@ export const faults: Readonly<Record<Row, (scene: Scene) => Promise<Fault>>> = {
   tablespace: (scene) => hangVolume(scene, "tablespace"),
   host: loseHost,
   lagging: async (scene) => {
+    const { system, standbys } = scene;
+    await system.allowSingleCopy?.(true, standbys[1].name);
     await buildBacklog(scene);
-    return loseHost(scene);
+    const fault = await loseHost(scene);
+    const bringBack = async () => {
+      await fault.bringBack?.();
+      await system.allowSingleCopy?.(false, standbys[1].name);
+    };
+    return { ...fault, bringBack };
   },
   "primary-crawls": async (scene) => {
     await dirtyBuffers(scene);

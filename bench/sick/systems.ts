@@ -17,6 +17,8 @@ export interface System extends Trio {
   /** An operator's commands. Each resolves when the command has ended, and rejects with its message if it has failed. */
   switchOver(primary: string, candidate: string): Promise<void>;
   failOver(candidate: string): Promise<void>;
+  /** Patroni always allows a single copy. */
+  allowSingleCopy?(isAllowed: boolean, on: string): Promise<void>;
 }
 
 /** PostgreSQL's defaults, which a demo cluster would lower. */
@@ -50,6 +52,11 @@ async function startReplica(mode: SystemName, volumes: Volumes, options: SystemO
     proxy: (await startLocalProxy(cluster)).config,
     switchOver: (_, candidate) => command("switchover", candidate),
     failOver: (candidate) => command("failover", candidate),
+    async allowSingleCopy(isAllowed, on) {
+      const change = isAllowed ? ["set", "quorum.strict=off"] : ["unset", "quorum.strict"];
+      const { code, err } = await pgReplica(cluster, on, "config", ...change, "--yes");
+      assert.equal(code, 0, err);
+    },
   };
 }
 

@@ -105,13 +105,13 @@ const cases: Readonly<Record<Outage, readonly [Case, ...Case[]]>> = {
       name: "primary-site-lost",
       knobs: under({ second_site: "required" }),
       cause: lostAfter(),
-      remedies: ["start n2", "config unset quorum.second_site"],
+      remedies: ["start n2", "config set quorum.second_site=off"],
     },
     {
       name: "strict-primary-lost",
       knobs: under({ strict: true }, 1),
       cause: lostAfter(),
-      remedies: ["start n2", "config unset quorum.strict"],
+      remedies: ["start n2", "config set quorum.strict=off"],
     },
   ],
   "commits-wait": [
@@ -119,13 +119,13 @@ const cases: Readonly<Record<Outage, readonly [Case, ...Case[]]>> = {
       name: "required-site-lost",
       knobs: under({ second_site: "required" }),
       cause: lostAfter((script) => makePrimary(script, 1)),
-      remedies: ["config unset quorum.second_site"],
+      remedies: ["config set quorum.second_site=off"],
     },
     {
       name: "strict-standby-lost",
       knobs: under({ strict: true }, 1),
       cause: lostAfter((script) => makePrimary(script, 1)),
-      remedies: ["config unset quorum.strict"],
+      remedies: ["config set quorum.strict=off"],
     },
   ],
   "standby-cluster": [
@@ -170,7 +170,7 @@ async function apply(script: Script, remedy: string): Promise<unknown> {
     case "operation":
       return agent.command("cancelOperation", { id: script.state.stop?.operation });
     case "config":
-      return agent.command("configChange", { patch: { quorum: { [rule.replace("quorum.", "")]: null } } });
+      return agent.command("configChange", { patch: { quorum: { [rule.replace(/^quorum\.|=off$/g, "")]: "off" } } });
     case "resume":
       return agent.command("resume", {});
     case "failover":

@@ -12,12 +12,30 @@ export const laggingStandbyIsAhead: Scenario = {
   knobs: { quorum: true },
   async run(script) {
     const [primary, , other] = await withLaggingStandby(script);
+    await chooseSingleCopy(script, primary);
     script.cutReplication(other.id);
     await script.until("commits that one standby lacks", () => primary.visible > other.written + 3);
     script.crashMachine(primary.id, never);
     script.reconnect();
     await script.until("the election", () => script.state.phase.kind === "recruit");
     await script.until("the other standby to accept writes", () => other.mayWrite(), 3000);
+    await script.acknowledged();
+  },
+};
+
+export const laggingStandbyKeepsSecondCopy: Scenario = {
+  name: "lagging-standby-keeps-second-copy",
+  text: "Beside a standby that is still replaying, a new primary commits alone only after the operator has chosen that.",
+  knobs: { quorum: true },
+  async run(script) {
+    const [primary, , other] = await withLaggingStandby(script);
+    script.crashMachine(primary.id, never);
+    await script.sleep(20 * script.leaseMs);
+    script.expect(!other.mayWrite(), "that writes wait for a second copy");
+    const waitingFor = script.cluster.processes[other.id]?.agent.view().waitingFor;
+    script.expect(/replayed on .*quorum.strict=off/.test(waitingFor ?? ""), `the cause and the way out: ${waitingFor}`);
+    await chooseSingleCopy(script, other);
+    await script.until("the other standby to accept writes", () => other.mayWrite());
     await script.acknowledged();
   },
 };
@@ -67,10 +85,16 @@ export const targetIsBehind: Scenario = {
 
 export const sickNodes = [
   laggingStandbyIsAhead,
+  laggingStandbyKeepsSecondCopy,
   operatorReplacesSlowPrimary,
   operatorReplacesSlowPromotion,
   targetIsBehind,
 ];
+
+async function chooseSingleCopy(script: Script, on: AgentHost): Promise<void> {
+  script.agent(on.id).command("configChange", { patch: { quorum: { strict: false } } });
+  await script.until("the choice of a single copy", () => script.state.config?.document.quorum?.strict === false);
+}
 
 async function withLaggingStandby(script: Script): Promise<[primary: AgentHost, lagging: AgentHost, other: AgentHost]> {
   await script.settledSet(3);

@@ -1,6 +1,7 @@
 /** Bugs in quorum rules, the preferred site and cascading. */
 
 import type { ConfigDocument } from "../../src/control/state/config.js";
+import { laggingStandbyKeepsSecondCopy } from "../scenarios/sick-nodes.js";
 import { cascadeLoop, promotionInOtherSite, taggedSecondSite } from "../scenarios/sites.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
 import { lagging } from "./scenarios.js";
@@ -99,6 +100,16 @@ export const sites: readonly Mutant[] = [
     syncSet,
     { "policy.strict === true && acks === 0": "false" },
     { ...under({ quorum: { strict: true } }), witnesses: 1 },
+  ),
+  exposedBy(
+    laggingStandbyKeepsSecondCopy,
+    bug(
+      "three-nodes-commit-alone",
+      "6",
+      "A new primary commits alone beside a standby that is still replaying.",
+      "src/control/failover/quorum/second-copy.js",
+      { "eligible.size >= leastDataNodes": "false" },
+    ),
   ),
   exposedBy(
     cascadeLoop,

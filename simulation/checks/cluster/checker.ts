@@ -27,6 +27,7 @@ import { LagChecks } from "./lag.js";
 import { OperationChecks } from "./operations.js";
 import { Promises } from "./promises.js";
 import { RetentionChecks } from "./retention.js";
+import { SecondCopy } from "./second-copy.js";
 import { checkCopies } from "./sites.js";
 import { StreamChecks } from "./streams.js";
 import { SubscriptionChecks } from "./subscriptions.js";
@@ -58,6 +59,7 @@ export class Checker implements ClusterObserver {
   /** Token of a switchover whose chosen node has everything up to the shutdown. */
   #planned: Token | null = null;
   readonly #pledged = new Map<NodeId, Token>();
+  readonly #secondCopy = new SecondCopy();
   readonly #votes = new VoteChecks();
   readonly #subscriptions = new SubscriptionChecks();
   readonly #lag: LagChecks;
@@ -120,7 +122,7 @@ export class Checker implements ClusterObserver {
     }
     this.#newestAckToken = token;
     this.generations.requireCurrent(server, "acknowledges a write");
-    checkCopies(this.#cluster, server, at);
+    checkCopies(this.#cluster, server, at, this.#secondCopy.isPromised);
     this.swaps.acknowledged(server, at);
     this.#lag.acknowledged(server, at);
     const told: Observed = { branch: server.branch, at, what: "write" };
@@ -280,6 +282,7 @@ export class Checker implements ClusterObserver {
   committed(command: Command, before: ControlState, state: ControlState): void {
     checkSets(state);
     this.#votes.committed(state);
+    this.#secondCopy.committed(command, state);
     this.#lag.committed(command, before);
     this.swaps.committed(before, state);
     this.backups.committed(command, before, state);

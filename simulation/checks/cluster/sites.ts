@@ -9,9 +9,11 @@ import type { Server } from "../../world/postgres/server.js";
 import { holds } from "../../world/postgres/wal.js";
 
 /** Each acknowledged write must be on the disks that the rules demand. */
-export function checkCopies({ knobs, truth, servers }: Cluster, primary: Server, at: number): void {
-  const { second_site, strict } = truth.config?.document.quorum ?? {};
-  if (knobs.sites === null || truth.durability.inForce === null) return;
+export function checkCopies({ knobs, truth, servers }: Cluster, primary: Server, at: number, needsCopy: boolean): void {
+  const { second_site, strict = needsCopy } = truth.config?.document.quorum ?? {};
+  if ((knobs.sites === null && !strict) || truth.durability.inForce === null) return;
+  // An adopted primary's own standbys, which are not simulated, have the copy.
+  if (knobs.sites === null && primary.inheritedList !== null) return;
   // A standby may have begun a rejoin or lost WAL since it confirmed the write.
   const hasCopy = ({ rejoin, branch, flushed, lostRecords }: Server) =>
     rejoin !== null ||

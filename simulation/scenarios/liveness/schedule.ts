@@ -75,13 +75,14 @@ function drawSpared(state: ControlState, random: Random): NodeId[] {
   return couldHavePrimary(state, spared) ? spared.map(({ id }) => id) : [];
 }
 
-function couldHavePrimary({ durability, config }: ControlState, spared: readonly Member[]): boolean {
+function couldHavePrimary({ durability, config, members }: ControlState, spared: readonly Member[]): boolean {
   const eligible = spared.filter(isElectable);
   if (durability.inForce === null) return eligible.length > 0;
-  const { second_site, strict } = config?.document.quorum ?? {};
+  const ordinary = members.filter(({ kind, tags }) => kind === "data" && !tags.nofailover && !tags.nosync);
+  const { second_site, strict = ordinary.length >= 3 && durability.acks > 0 } = config?.document.quorum ?? {};
   if (second_site === "required" && !eligible.some((a) => eligible.some((b) => inOtherSites(a, b)))) return false;
   const positions = eligible.filter(({ id }) => durability.members.includes(id));
-  return eligible.length > Number(strict === true) && positions.length >= durability.members.length - durability.acks;
+  return eligible.length > Number(strict) && positions.length >= durability.members.length - durability.acks;
 }
 
 /** Whether one primary begins to commit within `leases`, and keeps doing so. */

@@ -68,7 +68,7 @@ function requireRemovable(context: CommandContext, member: Member): void {
       "Switch over to another node first (pg_replica switchover), or use pg_replica remove --force to do both.",
     );
   }
-  requireDispensable(state, member);
+  requireDispensable({ ...state, leaving: [...state.leaving, member.id] }, member);
 }
 
 /** Refuses unless a majority of the remaining voters is running, because they must commit the removal. */

@@ -164,7 +164,7 @@ export function requireCandidate(state: ControlState, holder: NodeId | null, tar
 export function requireDispensable(state: ControlState, { id, name }: Member): void {
   const rule = ruleThatNeeds(state, id);
   if (rule === null) return;
-  const hint = `Add a standby that does, or run "pg_replica config unset ${rule}".`;
+  const hint = `Add a standby that does, or run "pg_replica config set ${rule}=off".`;
   throw new CommandError("not-ready", `commits need node "${name}": no other standby satisfies ${rule}`, hint);
 }
 

@@ -1,5 +1,7 @@
 /** Converts Patroni's timeouts and synchronous mode. */
+
 import { parseBoolean } from "../../control/config/parameters.js";
+import { chooseSingleCopy } from "../../control/failover/quorum/second-copy.js";
 import type { QuorumPolicy } from "../../control/state/policy.js";
 import { effectiveTags } from "../../control/state/queries.js";
 import { parseRoleTags } from "../../control/state/tags.js";
@@ -59,6 +61,10 @@ export function quorumRules(
       `Commits will wait for all ${acks} eligible standbys, so that each one that passes /sync has every commit. If nothing uses that health check, "pg_replica config ${instead}" lets them wait for the fastest.`,
     );
   }
+  if (!isStrict && (eligible ?? 0) >= 2)
+    notes.push(
+      `Commits will wait while no standby can confirm them. "${chooseSingleCopy}" lets the primary commit alone, as in Patroni.`,
+    );
   return { ...(acks > 1 && { acks }), ...(isStrict && { strict: true }) };
 }
 

@@ -18,7 +18,11 @@ const headlines = {
   first: "This machine will be the first node of a new cluster.",
   follower: "This machine will be the first node of a new standby cluster, which is read-only until you promote it.",
   standby: "This machine will join the cluster as a standby.",
-  witness: "This machine will join the cluster as a witness, which votes but holds no data.",
+  witness: [
+    "This machine will join the cluster as a witness, which votes but holds no data.",
+    "If the cluster has two data nodes, either one can then commit alone while the other is down. Those commits have a single copy,",
+    'and are lost with its disk. To have them wait instead, run "pg_replica config set quorum.strict=on".',
+  ].join("\n"),
 };
 
 /** @param credentials where they come from */

@@ -188,7 +188,7 @@ function slot(value: unknown, path: Path, name: string): SlotConfig {
   return { type: "logical", database, plugin };
 }
 
-/** A rule that is switched off is left out, so that equivalent documents are equal. */
+/** `second_site=off` is the default, and is left out so that equivalent documents are equal. */
 function quorumPolicy(value: unknown, path: Path): QuorumPolicy | undefined {
   return fields<QuorumPolicy>(value, path, {
     acks: (item, at) => Number(matching(item, at, /^[1-9]\d?$/, "expected a number of standbys from 1 to 99")),
@@ -202,7 +202,7 @@ function quorumPolicy(value: unknown, path: Path): QuorumPolicy | undefined {
     strict: (item, at) => {
       const isStrict = parseBoolean(text(item, at));
       if (isStrict === null) throw new ConfigError(at, 'expected "on" or "off"');
-      return isStrict || undefined;
+      return isStrict;
     },
   });
 }

@@ -30,6 +30,7 @@ export function policyProblems(
   const standbys = Math.max(0, synchronous.length - 1);
   const addStandby = "Add a standby. Nodes tagged nosync, nofailover, novote or replicatefrom do not count.";
   for (const [key, value] of Object.entries(quorum)) {
+    if (value === false) continue;
     const needed = typeof value === "number" ? value : 1;
     if (!isQuorumMode) {
       add("quorum", key, "commits wait for no standby in asynchronous mode", "Set pg_replica.synchronous to quorum.");

@@ -2,7 +2,8 @@
 
 import type { Difference } from "../config/diff.js";
 import { modeParameter } from "../config/parameters.js";
-import { strongestSet } from "../failover/quorum/sync-set.js";
+import { isStrict } from "../failover/quorum/second-copy.js";
+import { mayStandIn, strongestSet } from "../failover/quorum/sync-set.js";
 import type { QuorumPolicy } from "../state/policy.js";
 import { effectiveTags, majorityOf } from "../state/queries.js";
 import { parseRoleTags, type Tags } from "../state/tags.js";
@@ -83,12 +84,13 @@ function outlookWith(primary: MemberView, view: NodeView, change: PlannedChange)
       (member.role === "standby" && healthyPrimary(view) === undefined));
   if (!isQuorumMode(view)) return { kind: standbys.some(willStream) ? "copied" : "single" };
 
-  const policy = view.policies?.quorum ?? {};
+  const policy = { ...view.policies?.quorum, strict: isStrict({ ...view, members }) };
   const voterIds = voters.map(({ id }) => id);
   const setOf = (available: readonly MemberView[]) => strongestSet(policy, primary, available, voterIds);
   const able = standbys.filter((member) => whyNotPromoted(member) === null && !member.tags.nosync);
   // A rule that no eligible standby can satisfy overrides the tags.
-  const set = setOf((setOf(able) === null ? standbys : able).filter(willStream));
+  const standIns = standbys.filter((member) => setOf(able) === null || mayStandIn(policy, { ...member, kind: "data" }));
+  const set = setOf(able.filter(willStream)) ?? setOf(standIns.filter(willStream));
   if (set === null && standbys.length > 0) {
     const rule = policy.second_site === "required" ? "quorum.second_site" : "quorum.strict";
     return { kind: "stopped", why: `no running standby would satisfy ${rule}` };
@@ -126,8 +128,9 @@ function withConfig(before: NodeView, differences: readonly Difference[]): NodeV
   const view = withMode(before, changed.get(`postgresql.parameters.${modeParameter}`)?.toLowerCase());
   const { second_site, strict } = view.policies?.quorum ?? {};
   const site = changed.has("quorum.second_site") ? changed.get("quorum.second_site") : second_site;
+  const strictText = (changed.has("quorum.strict") ? changed.get("quorum.strict") : strict?.toString()) ?? undefined;
   const quorum: QuorumPolicy = {
-    strict: changed.has("quorum.strict") ? changed.get("quorum.strict") === "true" : strict === true,
+    ...(strictText !== undefined && { strict: strictText === "true" }),
     ...((site === "required" || site === "preferred") && { second_site: site }),
   };
   const members = view.members.map((member) => {

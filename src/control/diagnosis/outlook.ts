@@ -4,7 +4,8 @@
  */
 
 import { canSync } from "../durability/rules.js";
-import { mayStandIn } from "../failover/quorum/sync-set.js";
+import { isStrict } from "../failover/quorum/second-copy.js";
+import { asRules, mayStandIn } from "../failover/quorum/sync-set.js";
 import type { ControlState } from "../state/control-state.js";
 import type { Member } from "../state/member.js";
 import { inOtherSites } from "../state/policy.js";
@@ -198,16 +199,18 @@ function whyUnconfirmed(
 ): string | null {
   const { syncSet, policies, members } = view;
   const { id, name } = primary;
-  const policy = policies?.quorum;
+  const policy = asRules(policies?.quorum);
+  const binding = isStrict(view) ? { ...policy, strict: true } : policy;
   const inSet = (other: MemberView) => other !== primary && syncSet?.members.includes(other.id) === true;
   // A rule takes in any standby that it needs.
-  const isTaken = (other: Member | undefined) => mayStandIn(policy, other) || (policy !== undefined && canSync(other));
+  const isTaken = (other: Member | undefined) =>
+    mayStandIn(binding, other) || (binding !== undefined && canSync(other));
   const mayConfirm = (other: MemberView) => inSet(other) || (other !== primary && isTaken(memberById(state, other.id)));
   const standbys = group.filter((other) => mayConfirm(other) && canFollow(other, id));
   if (policy?.second_site === "required" && !standbys.some((other) => inOtherSites(other, primary))) {
     return `quorum.second_site requires a standby of ${name} in another site`;
   }
-  if (policy?.strict === true && standbys.length === 0) return `quorum.strict requires a standby of ${name}`;
+  if (binding?.strict === true && standbys.length === 0) return `quorum.strict requires a standby of ${name}`;
   // The set is reduced to the standbys that stream, if a majority remains without the others.
   const awaited = members.filter((other) => mayConfirm(other) && other.role !== "primary" && isAgentAlive(other, view));
   const helping = group.filter((other) => hasVote(other) && (!awaited.includes(other) || standbys.includes(other)));

@@ -1,5 +1,6 @@
 /** Predicts from one node's view what the loss of each site would do to writes and to data. */
 
+import { isStrict } from "../failover/quorum/second-copy.js";
 import { inOtherSites } from "../state/policy.js";
 import { majorityOf } from "../state/queries.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
@@ -56,17 +57,19 @@ function writesAfter(view: NodeView, site: string, primary: MemberView): [SiteLo
 }
 
 function whyCommitsStop(
-  { syncSet, policies }: NodeView,
+  view: NodeView,
   primary: MemberView | undefined,
   left: readonly MemberView[],
 ): ["stop", string] | null {
-  const policy = syncSet === undefined ? undefined : policies?.quorum;
+  const { syncSet, policies } = view;
+  if (syncSet === undefined) return null;
+  const policy = policies?.quorum;
   // A rule keeps a tagged standby in the set if it has no other.
   const mayConfirm = (member: MemberView) =>
-    syncSet?.members.includes(member.id) || (!member.tags.nosync && !whyNotPromoted(member));
+    syncSet.members.includes(member.id) || (!member.tags.nosync && !whyNotPromoted(member));
   const standbys = left.filter((member) => member !== primary && member.role === "standby" && mayConfirm(member));
   if (policy?.second_site === "required" && !standbys.some((member) => inOtherSites(member, primary))) {
     return ["stop", " because quorum.second_site requires a standby in another site"];
   }
-  return policy?.strict && standbys.length === 0 ? ["stop", " because quorum.strict requires a standby"] : null;
+  return isStrict(view) && standbys.length === 0 ? ["stop", " because quorum.strict requires a standby"] : null;
 }

@@ -1,5 +1,7 @@
 /** What an operator can do when the cluster cannot accept writes by itself. The remedies that lose nothing come first. */
 
+import { chooseSingleCopy } from "../failover/quorum/second-copy.js";
+import { asRules } from "../failover/quorum/sync-set.js";
 import { inOtherSites } from "../state/policy.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
 import { electionHint, hasVote, healthyPrimary, leadingMember, whyNotPromoted } from "../view/progress.js";
@@ -68,7 +70,8 @@ function withoutPrimary(view: NodeView): string {
     ...(down.length > 0 ? [`bring back ${namesOf(down, ", ")}`] : []),
     ...ineligible.map(makeEligible),
   ];
-  if (binding.length > 0) remedies.push(`run ${unset(binding)}, which keeps every commit but protects new ones less`);
+  if (binding.length > 0)
+    remedies.push(`run ${switchOff(binding)}, which keeps every commit but protects new ones less`);
   const lossless = remedies.join("; or ") || "see the nodes' server logs";
   return `If this does not end by itself, ${lossless}.${isBound ? "" : ` ${lastResort(view, standbys, chosen !== undefined)}`}`;
 }
@@ -77,18 +80,27 @@ function withoutPrimary(view: NodeView): string {
 export function wayOutOfCommitWait(view: NodeView): string | null {
   const { commitsWait, policies } = view;
   if (!commitsWait) return null;
-  const quorum = policies?.quorum ?? {};
+  const quorum = asRules(policies?.quorum) ?? {};
   const binding = bindingRules(view);
   // Asynchronous mode is refused while any quorum rule is set.
   const first = Object.keys(quorum).length > 0 ? `${unset(Object.keys(quorum))} and ` : "";
-  const relax = binding.length > 0 ? unset(binding) : `${first}"pg_replica config set pg_replica.synchronous=async"`;
+  const relax =
+    binding.length > 0 ? switchOff(binding) : `${first}"pg_replica config set pg_replica.synchronous=async"`;
   return `Start those standbys, or let them finish rejoining. If they are running, check their disks and their connections to the primary. To commit with fewer copies instead, run ${relax}.`;
 }
 
-/** The rules under which a primary neither opens nor commits without a suitable standby. */
-function bindingRules({ policies }: NodeView): string[] {
-  const { second_site, strict } = policies?.quorum ?? {};
+/**
+ * The rules under which a primary neither opens nor commits without a suitable standby. Only the leader knows whether the
+ * default for three data nodes is what keeps it waiting, and it then names the command.
+ */
+function bindingRules({ policies, waitingFor }: NodeView): string[] {
+  const { second_site, strict = waitingFor?.includes(chooseSingleCopy) } = policies?.quorum ?? {};
   return [...(second_site === "required" ? ["second_site"] : []), ...(strict ? ["strict"] : [])];
+}
+
+/** A cluster of three data nodes is strict by default, so it is not enough to unset that rule. */
+function switchOff(rules: readonly string[]): string {
+  return `"pg_replica config set ${rules.map((rule) => `quorum.${rule}=off`).join(" ")}"`;
 }
 
 function unset(rules: readonly string[]): string {

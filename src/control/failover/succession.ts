@@ -10,7 +10,7 @@ import { currentHolder, majorityOf, nodeName } from "../state/queries.js";
 import { failsToFollow } from "../values/node-facts.js";
 import type { LeaderInput } from "./decisions.js";
 import { heardWithin, onlyVotes } from "./presence.js";
-import { quorumPolicy, strongestSet } from "./quorum/sync-set.js";
+import { bindingPolicy, mayStandIn, strongestSet } from "./quorum/sync-set.js";
 
 /**
  * Returns why a successor would have to wait for the primary's return, or null.
@@ -31,10 +31,11 @@ export function whySuccessorWouldWait(
   const missing = durability.members.filter((id) => id !== holder && !isStandby(id));
   const running = durability.members.length - 1 - missing.length;
   const standbys = state.members.filter((member) => canSync(member) && isStandby(member.id));
-  const policy = quorumPolicy(state);
+  const policy = bindingPolicy(state);
+  const standIns = state.members.filter((member) => mayStandIn(policy, member) && isStandby(member.id));
   const canCommit = (successor: Member) => {
     const works = (id: NodeId) => id === successor.id || !failsToFollow(gossip.get(id)?.gossip.facts, successor.id);
-    const others = standbys.filter((other) => other !== successor && works(other.id));
+    const others = [...standbys, ...standIns].filter((other) => other !== successor && works(other.id));
     // With a majority that works, a successor may reduce the set to itself.
     const mayCommitAlone = voters.filter((id) => isUp(id) && works(id)).length >= majorityOf(voters.length);
     const set = strongestSet(policy ?? {}, successor, others, voters);

@@ -27,7 +27,8 @@ import {
   retryDelayMs,
 } from "./holder.js";
 import { longestLeaseMs } from "./lease.js";
-import { heardWithin } from "./presence.js";
+import { heardWithin, isStillReplaying } from "./presence.js";
+import { howToChooseSingleCopy } from "./quorum/set-change.js";
 import { quorumPolicy } from "./quorum/sync-set.js";
 
 /**
@@ -119,6 +120,11 @@ function acknowledgers(input: LeaderInput): string {
   // would undo that.
   const wouldLossHelp = (durability.target ?? durability).acks > 0 && quorumPolicy(state) === undefined;
   const isStuck = isOverdue(input) && now - phaseSinceMs > state.leaseMs;
-  const advice = isStuck && wouldLossHelp ? howToAcceptLoss(input, currentHolder(state)) : "";
-  return `: its first commit has to reach ${describeSet(state, durability.target ?? durability)}${advice}`;
+  const set = durability.target ?? durability;
+  const replaying = set.members.filter((id) => isStillReplaying(input, id)).map((id) => nodeName(state, id));
+  const cause =
+    replaying.length === 0 ? "" : `, and the former primary's WAL is still being replayed on ${replaying.join(", ")}`;
+  const lastResort = isStuck && wouldLossHelp ? howToAcceptLoss(input, currentHolder(state)) : "";
+  const advice = (isStuck && howToChooseSingleCopy(input)) || lastResort;
+  return `: its first commit has to reach ${describeSet(state, set)}${cause}${advice}`;
 }

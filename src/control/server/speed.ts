@@ -96,6 +96,9 @@ export class ReplaySpeed {
     const neededMs = Number(last.received - last.replayed) / (bytesPerMs > 0 ? bytesPerMs : usualReplayBytesPerMs);
     if (neededMs < longReplayMs) return [];
     const problem = `it needs ${roughly(neededMs)} or more to replay the WAL that it has received`;
-    return [slowness("replay", problem, "Check this node's storage and load, or wait until it has caught up.")];
+    const fix =
+      "Check this node's storage and load, or wait until it has caught up. " +
+      "After a failover, commits wait that long if no other standby can confirm them.";
+    return [slowness("replay", problem, fix)];
   }
 }

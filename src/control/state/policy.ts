@@ -13,7 +13,7 @@ export const quorumPolicySchema = s.object({
   acks: s.optional(s.integer(1)),
   /** Whether a commit waits for another site: `preferred` while one is available, `required` always. */
   second_site: s.optional(v.picklist(["preferred", "required"])),
-  /** True if commits wait rather than continue on the primary alone. */
+  /** True if commits wait rather than continue on the primary alone. For the default, see `failover/quorum/second-copy.ts`. */
   strict: s.optional(v.boolean()),
 });
 export type QuorumPolicy = s.Infer<typeof quorumPolicySchema>;

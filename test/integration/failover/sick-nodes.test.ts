@@ -44,7 +44,11 @@ const value = async (cluster: DemoCluster, node: string, expression: string) =>
   (await ask<{ value: string }>(cluster, node, `SELECT (${expression})::text AS value`))[0]?.value;
 
 /** The standby `lagging` has received a table that `other` lacks, and replays nothing. The primary's host is then lost. */
-async function loseHostBesideLaggingStandby(cluster: DemoCluster, table: string): Promise<void> {
+async function loseHostBesideLaggingStandby(
+  cluster: DemoCluster,
+  table: string,
+  onLoss = async (_successor: string) => {},
+): Promise<void> {
   const { before, primary, first: lagging, second: other } = await roles(cluster);
   await waitFor("the standbys to catch up", async () => (await standbysBehind(cluster)) || true, deadlineMs);
   const resumeReplay = await freeze(cluster, lagging, "startup");
@@ -59,6 +63,7 @@ async function loseHostBesideLaggingStandby(cluster: DemoCluster, table: string)
     assert.equal(await hasAll(other), "false");
     await cluster.node(primary).killHost();
 
+    await onLoss(other);
     const after = await standing(cluster, [lagging, other]);
     expectOnePromotion(before, after);
     assert.equal(after.primary, other);
@@ -101,15 +106,26 @@ underLoad("failover takes the place of a switchover to another node that is stuc
   await settle(load, "none");
 });
 
-scenario("a standby takes over with the WAL that another has received, but does not replay", (cluster) =>
-  loseHostBesideLaggingStandby(cluster, "in_async_mode"),
-);
+scenario("a standby takes over with the WAL that another has received, but does not replay", async (cluster) => {
+  await configure(cluster, "pg_replica.synchronous=async");
+  await loseHostBesideLaggingStandby(cluster, "in_async_mode");
+});
 
-scenario("in quorum mode too, and it commits alone until that standby has caught up", async (cluster) => {
+scenario("in quorum mode, it commits alone only after the operator has chosen that", async (cluster) => {
   await configure(cluster, "pg_replica.synchronous=quorum");
   await waitForQuorumSet(cluster, 1, 2);
-  await loseHostBesideLaggingStandby(cluster, "in_quorum_mode");
+  await loseHostBesideLaggingStandby(cluster, "in_quorum_mode", async (successor) => {
+    const findAdvice = async () => {
+      const { waitingFor, self } = await cluster.node(successor).view();
+      assert(!self.writable);
+      return /still being replayed .* single copy .* run "pg_replica (.*)"/.exec(waitingFor ?? "");
+    };
+    const [, advice = ""] = await waitFor("the advice", findAdvice, deadlineMs);
+    const ran = await pgReplica(cluster, successor, ...advice.split(" "), "--yes");
+    assert.equal(ran.code, 0, ran.err);
+  });
   await waitForQuorumSet(cluster, 1, 2);
+  assert.equal((await pgReplica(cluster, "a", "config", "unset", "quorum.strict", "--yes")).code, 0);
 });
 
 scenario(

@@ -258,10 +258,19 @@ scenario(
       await waitUntilTrue(cluster, absent, "EXISTS (SELECT FROM pg_locks WHERE NOT granted)");
       return freeze(await backendPid(cluster, absent, "startup"));
     });
+    const configure = async (...change: string[]) =>
+      assert.equal((await pgReplica(cluster, first, "config", ...change, "--yes")).code, 0);
     try {
       await cluster.node(second).killHost();
+      await waitFor(
+        "the choice of a successor",
+        async () => (await cluster.node(first).view()).phase === "granted",
+        deadlineMs,
+      );
+      await configure("set", "quorum.strict=off");
       await nextPrimary(cluster, switched, [first]);
       await ask(cluster, first, "INSERT INTO backlog VALUES (3)");
+      await configure("unset", "quorum.strict");
     } finally {
       thawReplay();
     }

@@ -39,6 +39,7 @@ import { streamsWithoutConnections } from "../../view/progress.js";
 import type { LeaderAction, LeaderInput } from "../decisions.js";
 import { longestLeaseMs } from "../lease.js";
 import { heardWithin, isActive, isStillReplaying, onlyVotes } from "../presence.js";
+import { chooseSingleCopy, keepsSecondCopy } from "./second-copy.js";
 import { keepsPolicy, mayStandIn, quorumPolicy, setDespiteTags, strongestSet } from "./sync-set.js";
 
 /** A standby within one WAL segment of the primary's write position has caught up. */
@@ -57,10 +58,12 @@ export function setChange(input: LeaderInput): LeaderAction | null {
   // complete standbys.
   if (!renews(input)) return null;
   if (input.gossip.get(holder)?.gossip.unresponsive === true) return null;
-  const policy = quorumPolicy(state);
   // A new cluster's node begins with a set of its own, whatever the policy. Elections then rely on no standby before its proof.
   const isFounding = !hasSet(durability) && state.members.length === 1 && state.superseded.length === 0;
-  const wanted = policy === undefined || isFounding ? wantedSet(input, holder) : wantedUnder(policy, input, holder);
+  const usual = isFounding ? wantedSet(input, holder) : usualSet(input, holder);
+  const wanted = isOverruled(input, usual)
+    ? wantedUnder({ ...quorumPolicy(state), strict: true }, input, holder)
+    : usual;
   if (wanted === null) return null;
   // Do not let a primary that may be unreachable commit alone, because no standby could then replace it
   // (`unreachable.ts`).
@@ -72,10 +75,29 @@ export function setChange(input: LeaderInput): LeaderAction | null {
   return { type: "propose", command: changeTo(state, current, wanted) };
 }
 
+function usualSet(input: LeaderInput, holder: NodeId): SyncSet | null {
+  const policy = quorumPolicy(input.state);
+  return policy === undefined ? wantedSet(input, holder) : wantedUnder(policy, input, holder);
+}
+
+/** The strict rule decides instead if the primary would commit alone, and the cluster keeps a second copy by default. */
+function isOverruled({ state }: LeaderInput, usual: SyncSet | null): boolean {
+  return usual?.acks === 0 && keepsSecondCopy(state);
+}
+
+/** Returns a sentence to append to the reason for a wait, or "" unless only the default of `second-copy.ts` causes that wait. */
+export function howToChooseSingleCopy(input: LeaderInput): string {
+  const holder = currentHolder(input.state);
+  const wouldHelp = holder !== null && isOverruled(input, usualSet(input, holder));
+  return wouldHelp ? `. To go on with a single copy of new commits, run "${chooseSingleCopy}"` : "";
+}
+
 function changeTo(state: ControlState, token: Token, set: SyncSet): CommandBody {
   const { members, acks } = set;
   const despiteTags = members.some((id) => id !== currentHolder(state) && !canSync(memberById(state, id)));
-  const why = despiteTags ? " The quorum rules override the tags, because no other standby can satisfy them." : "";
+  const why = despiteTags
+    ? " The quorum rules override tags and maintenance, because no other standby can satisfy them."
+    : "";
   const text = `Commits will wait for ${describeSet(state, set)}.${why}`;
   const { version } = state.durability;
   return { type: "beginSetChange", token, version, members, acks, ...(despiteTags && { despiteTags }), text };
@@ -148,7 +170,7 @@ function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId): 
     .map(({ id }) => id)
     .filter((id) => !isLate(input, id) && (present.members.includes(id) || mayEnter(id)));
   if (set === null && standIns.length > 0) return { members: [holder, ...standIns].sort((a, b) => a - b), acks: 1 };
-  if (keepsPolicy(state, primary, present)) return null;
+  if (keepsPolicy(state, policy, primary, present)) return null;
   const awaited = strongestSet(policy, primary, able, raft.voters) ?? setDespiteTags(state, policy, primary);
   if (awaited !== null) return awaited;
   // Fall back to local standbys if no set can satisfy the policy. After force-quorum, there may be no member in another
@@ -248,7 +270,7 @@ export function whyCommitsWait(input: LeaderInput): string | null {
   const late = members.filter((id) => isLate(input, id) && !confirmsWhileClosed(input, id, holder));
   if (members.length - late.length >= acks) return null;
   const names = late.map((id) => nodeName(input.state, id)).join(", ");
-  return `commits wait for ${describeSet(input.state, durability.target ?? durability)}; no WAL is reaching ${names}`;
+  return `commits wait for ${describeSet(input.state, durability.target ?? durability)}; no WAL is reaching ${names}${howToChooseSingleCopy(input)}`;
 }
 
 /**

@@ -14,12 +14,24 @@ import type { ControlState } from "../../state/control-state.js";
 import type { SyncSet } from "../../state/durability.js";
 import type { Member } from "../../state/member.js";
 import { inOtherSites, type QuorumPolicy } from "../../state/policy.js";
-import { currentHolder, memberById } from "../../state/queries.js";
+import { currentHolder, memberById, whyNotElectable } from "../../state/queries.js";
 import type { LeaderInput } from "../decisions.js";
 import { hasReportedPosition, heardWithin } from "../presence.js";
+import { keepsSecondCopy } from "./second-copy.js";
 
 export function quorumPolicy(state: ControlState): QuorumPolicy | undefined {
-  return state.config?.document.quorum;
+  return asRules(state.config?.document.quorum);
+}
+
+/** `strict=off` by itself is no rule. It only gives up the default of `second-copy.ts`. */
+export function asRules(policy: QuorumPolicy | undefined): QuorumPolicy | undefined {
+  return Object.values(policy ?? {}).some((value) => value !== false) ? policy : undefined;
+}
+
+/** The operator's rules, together with the default of `second-copy.ts`. */
+export function bindingPolicy(state: ControlState): QuorumPolicy | undefined {
+  const policy = quorumPolicy(state);
+  return keepsSecondCopy(state) ? { ...policy, strict: true } : policy;
 }
 
 /** Returns the strongest set that the available standbys allow, or null if the policy forbids it. */
@@ -52,17 +64,24 @@ export function setDespiteTags(state: ControlState, policy: QuorumPolicy, primar
   return standbys.length === 0 ? null : { members: ids([primary, ...standbys]), acks: 1 };
 }
 
-/** True for a tagged standby that confirms commits under `strict` while no eligible one can, as in Patroni. */
-export function mayStandIn(policy: QuorumPolicy | undefined, member: Member | undefined): boolean {
+/** True for a standby, tagged or in maintenance, that confirms commits under `strict` while no eligible one can. */
+export function mayStandIn(
+  policy: QuorumPolicy | undefined,
+  member: Pick<Member, "kind" | "tags" | "maintenance"> | undefined,
+): boolean {
   if (policy?.strict !== true || policy.second_site === "required" || member?.kind !== "data") return false;
-  const { delayed, replicatefrom } = member.tags;
-  return !delayed && replicatefrom === undefined && member.maintenance === undefined && !canSync(member);
+  const { delayed, replicatefrom, nosync } = member.tags;
+  return !delayed && replicatefrom === undefined && (nosync || whyNotElectable(member) !== null);
 }
 
 /** True if no commit under `set` can break the policy. A removed member confirms nothing, so it does no harm. */
-export function keepsPolicy(state: ControlState, primary: Member, { members, acks }: SyncSet): boolean {
-  const policy = quorumPolicy(state);
-  if (policy?.second_site !== "required") return acks > 0 || policy?.strict !== true;
+export function keepsPolicy(
+  state: ControlState,
+  policy: QuorumPolicy,
+  primary: Member,
+  { members, acks }: SyncSet,
+): boolean {
+  if (policy.second_site !== "required") return acks > 0 || policy.strict !== true;
   const isLocal = (member: Member) => member !== primary && !inOtherSites(member, primary);
   return state.members.filter((member) => members.includes(member.id) && isLocal(member)).length < acks;
 }
@@ -110,7 +129,7 @@ function withWinner({ durability, phase }: ControlState, { id }: Member): SyncSe
 
 /** Returns the rule that keeps this standby in the set because no other member could replace it, or null. */
 export function ruleThatNeeds(state: ControlState, id: NodeId): string | null {
-  const policy = quorumPolicy(state);
+  const policy = bindingPolicy(state);
   const primary = memberById(state, currentHolder(state) ?? 0);
   if (policy === undefined || primary === undefined || !state.durability.members.includes(id)) return null;
   const rest = state.members.filter(

@@ -23,6 +23,9 @@ function cluster(nodes: readonly Node[], more: Partial<NodeView> = {}): NodeView
 const strict = { policies: { quorum: { strict: true } } };
 const async = { synchronous: "async" } as const;
 const [two, three] = [cluster([{}, {}]), cluster([{}, {}, {}])];
+const inSet = { syncSet: { members: [1, 2, 3], acks: 1 } };
+const replaying: Node = { state: "in recovery", upstream: null };
+const servicing = cluster([{}, {}, { maintenance: { sinceMs: 0 } }], inSet);
 const witnessed = cluster([{}, {}, witness]);
 const sites = [inSite("east"), inSite("east"), inSite("west")];
 const twoSites = cluster(sites, { policies: { quorum: { second_site: "required" } } });
@@ -35,6 +38,13 @@ const noMajority = /commits will stop, because no majority/;
 
 const cases: ReadonlyArray<readonly [string, NodeView, PlannedChange, RegExp | null]> = [
   ["a restart of one of two standbys", three, { stopped: ["b"] }, null],
+  ["the same while the other is in maintenance", servicing, { stopped: ["b"] }, null],
+  [
+    "a reinit while the other does not stream",
+    cluster([{}, {}, replaying], inSet),
+    { rebuilt: ["b"] },
+    /stop.*quorum\.strict/,
+  ],
   ["a restart of the only standby beside a witness", witnessed, { stopped: ["b"] }, /^until b is back, new commits/],
   ["the same in asynchronous mode", cluster([{}, {}, witness], async), { stopped: ["b"] }, single],
   ["the same under quorum.strict", cluster([{}, {}, witness], strict), { stopped: ["b"] }, /stop.*quorum\.strict/],

@@ -110,7 +110,10 @@ test("commits that wait for standbys are reported with the setting that releases
     );
   assert.match(advice({}), /run "pg_replica config set pg_replica.synchronous=async"\.$/);
   assert.match(advice({ second_site: "preferred" }), /config unset quorum.second_site" and "pg_replica config set /);
-  assert.match(advice({ second_site: "required", strict: true }), /config unset quorum.second_site quorum.strict"\.$/);
+  assert.match(
+    advice({ second_site: "required", strict: true }),
+    /config set quorum.second_site=off quorum.strict=off"\.$/,
+  );
 });
 
 test("the advice follows an agent's data, and not its words", () => {

@@ -350,9 +350,10 @@ describe("doctor's verdict", () => {
 
   test("fails if a quorum rule would wait for a standby outside the set that cannot follow", () => {
     const standbys = [{}, { findings: [blocking(["replication"], 2)] }];
-    const ruled = { ...quorum(1, 1, 2), policies: { quorum: { second_site: "preferred" } } } as const;
-    assert.equal(verdict(standbys, quorum(1, 1, 2)), "b");
-    assert.match(verdict(standbys, ruled), /too few standbys could replicate from b/);
+    const under = (rules: object) => verdict(standbys, { ...quorum(1, 1, 2), policies: { quorum: rules } });
+    assert.match(under({}), /quorum.strict requires a standby of b/);
+    assert.equal(under({ strict: false }), "b");
+    assert.match(under({ second_site: "preferred", strict: false }), /too few standbys could replicate from b/);
   });
 
   test("applies the quorum rules to the new primary", () => {

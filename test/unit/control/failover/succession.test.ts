@@ -53,11 +53,13 @@ test("asynchronous mode needs no other standby, and a candidate that is down is 
   assert.equal(why(quorumCluster(), { 3: {} }), null);
 });
 
-test("under a strict rule, a successor needs a standby that may be synchronous", () => {
+test("under a strict rule, a successor needs a standby that is synchronous or can stand in", () => {
   const strict = (members: number[]) => withPolicy(quorumCluster(["a", "b", "c"], 1, members), { strict: true });
   assert.equal(why(strict([1, 2, 3]), { 2: {}, 3: {} }), null);
   const cluster = strict([1, 2]);
   retag(cluster, 3, { nosync: true });
+  assert.equal(why(cluster, { 2: {}, 3: {} }), null);
+  retag(cluster, 3, { nosync: true, replicatefrom: "b" });
   assert.match(why(cluster, { 2: {}, 3: {} }) ?? "", /too few other nodes could confirm its commits$/);
 });
 

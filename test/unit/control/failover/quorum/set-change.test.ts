@@ -485,7 +485,7 @@ test("the set does not change while the primary is unresponsive, because it coul
   assert.equal(wants(cluster, { unsyncedSinceMs: late(2), gossip: primary(true) }), null);
 });
 
-test("beside a standby that is still replaying, a new primary does not wait for a former primary that is not up", () => {
+test("beside a standby that is still replaying, a new primary commits alone only by choice", () => {
   const cluster = quorumCluster();
   const election = cluster.begin();
   cluster.promote(3, cluster.first);
@@ -498,6 +498,9 @@ test("beside a standby that is still replaying, a new primary does not wait for 
     return wants(cluster, { selfId: 3, gossip: all, unsyncedSinceMs: late(1, 2), raft: responding(1, 2) });
   };
   const stopping = { role: "stopped", state: "stopping" } as const;
+  assert.equal(wantsBeside(stopping, {}), null);
+  assert.equal(wantsBeside(stopping, { walBound }), null);
+  cluster.apply({ type: "configure", base: 0, document: { quorum: { strict: false } }, summary: "" });
   assert.equal(wantsBeside(stopping, {}), null);
   assert.deepEqual(wantsBeside(stopping, { walBound }), [[3], 0]);
 });

@@ -226,3 +226,13 @@ test("no rule needs a node outside the set, or any node while there are no rules
   cluster.begin();
   assert.equal(ruleThatNeeds(cluster.state, 3), null);
 });
+
+test("by default, three data nodes need their last standby in service, and two do not", () => {
+  const cluster = quorumCluster();
+  assert.equal(ruleThatNeeds(cluster.state, 2), null);
+  cluster.apply({ type: "maintenance", id: 3, on: true });
+  assert.equal(ruleThatNeeds(cluster.state, 2), "quorum.strict");
+  assert.equal(ruleThatNeeds({ ...cluster.state, leaving: [2] }, 2), null);
+  cluster.apply({ type: "configure", base: 0, document: { quorum: { strict: false } }, summary: "" });
+  assert.equal(ruleThatNeeds(cluster.state, 2), null);
+});
