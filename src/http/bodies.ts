@@ -17,7 +17,8 @@ const patroniApiVersion = "4.1.0";
 
 /** Hides software versions from unauthenticated callers. */
 export function withoutVersions(view: NodeView): NodeView {
-  return { ...view, version: "", self: { ...view.self, serverVersionNum: null, serverVersion: null } };
+  const members = view.members.map(({ serverVersion: _, ...member }) => ({ ...member, version: null }));
+  return { ...view, version: "", self: { ...view.self, serverVersionNum: null, serverVersion: null }, members };
 }
 
 /** Describes this node. `token` is the fencing token of the latest promotion that it has seen. */

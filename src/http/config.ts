@@ -8,7 +8,8 @@ import { ConfigError } from "../control/config/input.js";
 import { parseBoolean } from "../control/config/parameters.js";
 import { type ConfigDocument, maxDocumentBytes } from "../control/state/config.js";
 import type { NodeView } from "../control/view/node-view.js";
-import { anonymousDocument } from "./anonymous.js";
+import { anonymousDocument } from "./anonymous/config.js";
+import { anonymousView } from "./anonymous/view.js";
 import { authorize, type TokenSource } from "./auth.js";
 import { readBody } from "./body.js";
 import type { RunCommand } from "./commands.js";
@@ -46,7 +47,8 @@ export async function getConfig(
   reader: "privileged" | "authenticated" | "anonymous",
 ): Promise<Reply> {
   const current = await read(options, reader === "privileged");
-  return respond(options.view(), current, reader === "anonymous" ? anonymousDocument(current.document) : undefined);
+  if (reader !== "anonymous") return respond(options.view(), current);
+  return respond(anonymousView(options.view()), current, anonymousDocument(current.document));
 }
 
 /** Handles PATCH and PUT. Unless the body has `pause`, automatic failover stays as it is. */

@@ -2,6 +2,7 @@
 
 import { Seam } from "../control/values/seam.js";
 import type { NodeView } from "../control/view/node-view.js";
+import type { Rules } from "./allow-list.js";
 import type { HttpCallerKind, RunCommand } from "./commands.js";
 import type { HttpRequest, Reply } from "./responses.js";
 
@@ -40,8 +41,8 @@ export interface HttpFeature {
   readonly metrics?: readonly Metric[];
   readonly routes?: readonly KeyedRoute[];
   cards?(view: NodeView): PageCards;
-  /** Replaces the feature's part of the view for a reader who has not authenticated (anonymous.ts). */
-  anonymous?(view: NodeView): Partial<NodeView>;
+  /** A rule for each of the feature's fields of the view. A reader who has not authenticated gets no other. */
+  readonly anonymous?: Partial<Rules<NodeView>>;
 }
 
 export const httpFeatures = new Seam<HttpFeature>();

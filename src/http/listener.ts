@@ -2,10 +2,9 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import { describeError } from "../control/errors.js";
 import type { TakeTurn } from "../transport/turns.js";
-import { anonymousView } from "./anonymous.js";
 import { EventStream, maxReaders } from "./event-stream.js";
 import { eventHeaders } from "./page.js";
-import { type AppOptions, answerRead, deniedRead, pathOf, readAccess } from "./reads.js";
+import { type AppOptions, answerRead, deniedRead, pathOf, readAccess, visibleTo } from "./reads.js";
 import { inOrder } from "./request-order.js";
 import { always, type HttpRequest, json, type Reply } from "./responses.js";
 import { answerWrite, isWrite } from "./writes.js";
@@ -19,7 +18,10 @@ export function createListener(app: AppOptions): RequestListener {
   const { view, protectReads, part } = app;
   const takesChanges = () => app.writes?.isConfigured() ?? false;
   const events = new EventStream(view, takesChanges);
-  const anonymousEvents = new EventStream(() => anonymousView(view()), takesChanges);
+  const anonymousEvents = new EventStream(
+    () => visibleTo({ isAuthenticated: false, versions: !takesChanges() }, view()),
+    takesChanges,
+  );
   let requests = 0;
 
   async function answer(

@@ -16,6 +16,7 @@ import type { MemberView, NodeView } from "../control/view/node-view.js";
 import { withAlignedPositions } from "../control/view/positions.js";
 import { describeUpstream, standbyLeaderOf, whyNoQuorum, whyNotPromoted } from "../control/view/progress.js";
 import { differingVersions } from "../control/view/versions.js";
+import { doctorHint } from "./anonymous/findings.js";
 import type { PageCards } from "./features.js";
 import { httpFeatures } from "./features.js";
 import { isWritablePrimary, patroniTags } from "./health.js";
@@ -61,7 +62,8 @@ export interface PageProblem
 
 export interface PageReadiness {
   readonly ready: boolean;
-  readonly findings: readonly Diagnosis[];
+  /** Without their subjects, which can name a database, a parameter or a file. */
+  readonly findings: ReadonlyArray<Omit<Diagnosis, "subject" | "part_of">>;
   readonly verdicts: readonly DoctorVerdict[];
   readonly problems: readonly PageProblem[];
   /** The line that precedes the verdicts while the primary accepts writes. */
@@ -140,9 +142,7 @@ const shownEvents = 100;
 /** As in /config, access rules are hidden from every reader. */
 function withoutRules(member: MemberView): MemberView {
   const findings = member.findings?.map((finding) =>
-    finding.publicProblem === undefined
-      ? finding
-      : { ...finding, problem: finding.publicProblem, fix: 'Run "pg_replica doctor" for the details.' },
+    finding.publicProblem === undefined ? finding : { ...finding, problem: finding.publicProblem, fix: doctorHint },
   );
   return { ...member, ...(findings && { findings }) };
 }
@@ -213,7 +213,14 @@ function pageReadiness(view: NodeView, findings: readonly Diagnosis[]): PageRead
   const single = singleCopy(view);
   return {
     ready: outlook.ready,
-    findings,
+    findings: findings.map(({ node, check, level, blocks, problem, fix }) => ({
+      node,
+      check,
+      level,
+      blocks,
+      problem,
+      fix,
+    })),
     verdicts: verdictsOf(view, outlook, problems),
     ...(writes && { writes: writes.text }),
     ...(single?.isChosen && { note: describeSingleCopy(single) }),

@@ -1,7 +1,7 @@
 /** The routes that only read. They are answered from the node's view without touching PostgreSQL. */
 
 import type { NodeView } from "../control/view/node-view.js";
-import { anonymousView } from "./anonymous.js";
+import { anonymousView } from "./anonymous/view.js";
 import { authorize, type Denial } from "./auth.js";
 import { clusterBody, configBody, historyBody, nodeBody, withoutVersions } from "./bodies.js";
 import { onBehalfOf } from "./commands.js";
@@ -34,10 +34,8 @@ export interface AppOptions {
 const readMethods: ReadonlySet<string> = new Set(["GET", "HEAD", "OPTIONS"]);
 const allow = "GET, HEAD, OPTIONS";
 
-/** Like the health checks, these show no free text from the view, and so have nothing to hide but versions. */
-const publicPaths: ReadonlySet<string> = new Set(["/patroni", "/cluster", "/metrics"]);
-
-type Page = (view: NodeView, query: URLSearchParams) => Promise<Reply> | Reply;
+/** The body comes from `shown`, which is what the reader may see. Only the status of a health check depends on the `whole` view. */
+type Page = (shown: NodeView, query: URLSearchParams, whole: NodeView) => Promise<Reply> | Reply;
 
 export function pathOf({ pathname }: URL): string {
   // Clients such as vip-manager append "/leader" to an endpoint that ends with a slash.
@@ -65,15 +63,14 @@ export async function answerRead(
   const isHealthCheck = Object.hasOwn(healthChecks, path) && !isForPage;
   const view = (isHealthCheck && options.coreView) || options.view;
   if (access.denial !== null) {
-    return isHealthCheck ? bare(await answer(view, method, path, url.searchParams)) : deniedRead(access.denial, accept);
+    if (!isHealthCheck) return deniedRead(access.denial, accept);
+    return bare(await answer(view, access, method, path, url.searchParams));
   }
   if (options.page !== undefined && (isForPage || (method === "GET" && path.startsWith("/ui")))) {
     const file = await pageFile(path, options.view(), options.page);
     if (file !== null) return file;
   }
-  const isPublic = isHealthCheck || publicPaths.has(path);
-  const shown = access.isAuthenticated || isPublic ? view : () => anonymousView(view());
-  const reply = await answer(access.versions ? shown : () => withoutVersions(shown()), method, path, url.searchParams);
+  const reply = await answer(view, access, method, path, url.searchParams);
   // HAProxy's httpchk sends OPTIONS and needs only the status. A reply to HEAD must not have a body.
   return method === "GET" || reply.status === 405 ? reply : { ...reply, body: null };
 }
@@ -83,6 +80,12 @@ export interface ReadAccess {
   readonly isAuthenticated: boolean;
   /** True if software versions may be shown: to authenticated clients, or to all if no authentication is configured. */
   readonly versions: boolean;
+}
+
+/** Returns what such a reader may see of the view. */
+export function visibleTo({ isAuthenticated, versions }: Omit<ReadAccess, "denial">, view: NodeView): NodeView {
+  if (isAuthenticated) return view;
+  return versions ? anonymousView(view) : withoutVersions(anonymousView(view));
 }
 
 export async function readAccess(
@@ -111,12 +114,19 @@ function bare({ status }: Reply): Reply {
   return { status, headers: always, body: null };
 }
 
-async function answer(view: () => NodeView, method: string, path: string, query: URLSearchParams): Promise<Reply> {
+async function answer(
+  view: () => NodeView,
+  access: ReadAccess,
+  method: string,
+  path: string,
+  query: URLSearchParams,
+): Promise<Reply> {
   const page = pages.get(path);
   if (page === undefined && !writeMethods().has(path)) return notFound(path);
   if (page === undefined || !readMethods.has(method)) return methodNotAllowed(method, path, page !== undefined);
   try {
-    return await page(view(), query);
+    const whole = view();
+    return await page(visibleTo(access, whole), query, whole);
   } catch (error) {
     if (!(error instanceof QueryError)) throw error;
     return json(400, { error: error.code, parameter: error.parameter, message: error.message });
@@ -126,7 +136,7 @@ async function answer(view: () => NodeView, method: string, path: string, query:
 const pages: ReadonlyMap<string, Page> = new Map<string, Page>([
   ...Object.entries(healthChecks).map(([path, check]): [string, Page] => [
     path,
-    (view, parameters) => json(passes(check, view, parseHealthQuery(parameters)) ? 200 : 503, nodeBody(view)),
+    (view, parameters, whole) => json(passes(check, whole, parseHealthQuery(parameters)) ? 200 : 503, nodeBody(view)),
   ]),
   ["/patroni", (view) => json(200, nodeBody(view))],
   ["/cluster", (view) => json(200, clusterBody(view))],

@@ -37,6 +37,9 @@ import { quorumPolicy } from "./quorum/sync-set.js";
  */
 const usualFailoverMs: Millis = 5000;
 
+/** Begins the text of every wait of an election. Anonymous readers see these texts, so they must quote no error. */
+export const noPrimaryYet = "no new primary yet: ";
+
 /** Returns null if the election has a result. If accepting a loss would end the wait, it says so at the lag limit, and to an operator who has asked for the election. */
 export function whyNotElected(input: LeaderInput, recruit: Recruit): string | null {
   const election = elect(input, recruit);
@@ -46,7 +49,7 @@ export function whyNotElected(input: LeaderInput, recruit: Recruit): string | nu
   const wouldLossHelp = () => elect({ ...input, state: { ...input.state, phase } }, phase).ready;
   const isOperatorNeeded = isRequested || election.isOverLagLimit === true;
   const advice = isOperatorNeeded && isOverdue(input) && wouldLossHelp() ? howToAcceptLoss(input, recruit.target) : "";
-  return `no new primary yet: ${election.why}${advice}`;
+  return `${noPrimaryYet}${election.why}${advice}`;
 }
 
 function isOverdue({ now, outageSinceMs }: LeaderInput): boolean {

@@ -19,8 +19,10 @@ import type { Token } from "../values/token.js";
 import type { LossView } from "./losses.js";
 import type { RetentionView } from "./retention.js";
 
-/** One node's view of itself and the cluster, from which SQL, CLI, HTTP and metrics output is built. */
-export interface NodeView {
+/** One node's view of itself and the cluster, from which SQL, CLI, HTTP and metrics output is built. Features add their fields. */
+export interface NodeView extends CoreView {}
+
+export interface CoreView {
   readonly clusterId: string | null;
   /** From the cluster configuration. */
   readonly clusterName?: string;

@@ -22,7 +22,11 @@ export const backups: Feature = {
   gossip: {
     backup: v.exactOptional(v.object({ archivedAtMs: v.exactOptional(dateMs), percent: v.exactOptional(counter) })),
   },
-  http: { metrics: backupMetrics, cards: ({ backups }) => (backups ? { backups } : {}), anonymous: anonymousBackups },
+  http: {
+    metrics: backupMetrics,
+    cards: ({ backups }) => (backups ? { backups } : {}),
+    anonymous: { backups: anonymousBackups },
+  },
   tasks: () => import("./tasks/table.js"),
   cli: () => import("./cli/program.js"),
 };

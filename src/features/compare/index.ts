@@ -1,6 +1,7 @@
 /** Compares the standbys' data with the primary's (docs/operating/compare.md). */
 
 import { existsSync } from "node:fs";
+import { shown } from "../../http/allow-list.js";
 import { differencesFile } from "../../storage/differences.js";
 import type { Feature } from "../feature.js";
 import { compareAgent } from "./agent/feature.js";
@@ -16,6 +17,7 @@ export const compare: Feature = {
     };
   },
   http: {
+    anonymous: { differenceCount: shown },
     metrics: [
       {
         name: "data_differences",

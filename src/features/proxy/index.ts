@@ -1,5 +1,6 @@
 /** HAProxy and PgBouncer, which follow the primary and hide switchovers from their clients (docs/setup/proxies.md). */
 
+import { hidden, shown } from "../../http/allow-list.js";
 import type { Feature } from "../feature.js";
 import { poolerAgent } from "./agent/feature.js";
 import { poolerState } from "./state/feature.js";
@@ -25,6 +26,7 @@ export const proxy: Feature = {
         answer: async (...args) => (await import("./http/routes.js")).answerPooler(...args),
       },
     ],
+    anonymous: { poolers: shown, plainPoolers: hidden, poolerKeyCount: shown },
     cards: ({ poolers = [], poolerKeyCount = 0 }) => ({ poolers: { connected: poolers, keys: poolerKeyCount } }),
   },
   tasks: () => import("./tasks/table.js"),

@@ -6,6 +6,7 @@ import { once } from "../../agent/features.js";
 import { absentIsNull } from "../../storage/disk.js";
 import type { Feature } from "../feature.js";
 import { rotationAgent } from "./agent/feature.js";
+import { anonymousCredentials } from "./http/anonymous.js";
 import { rotationState } from "./state/feature.js";
 
 const exists = async (file: string): Promise<boolean> => (await absentIsNull(stat(file))) !== null;
@@ -28,6 +29,7 @@ export const rotation: Feature = {
       },
     },
   }),
+  http: { anonymous: { credentials: anonymousCredentials } },
   tasks: () => import("./tasks/table.js"),
   cli: () => import("./cli/program.js"),
 };

@@ -174,6 +174,7 @@ scenario("a rolling restart finishes after its CLI is killed, and restarts each 
   assert.deepEqual(((await response.json()) as OperationBody[]).at(-1), {
     ...shown,
     requested_by: shown.requested_by.replace(/^\S+/, "an operator"),
+    steps: shown.steps.map((step) => ({ ...step, messages: [] })),
   });
 });
 

@@ -36,7 +36,7 @@ const c = fakeMember(3, "c", { tags: { ...b.tags, replicatefrom: "gone" } });
 const view = primaryView({ members: [fakeMember(1, "a"), { ...b, raftRole: "voter" }, c] });
 
 test("the findings of a member and of the cluster are in doctor, list and the page", () => {
-  const problems = (findings: readonly Diagnosis[] = []) => findings.map(({ problem }) => problem);
+  const problems = (findings: ReadonlyArray<Pick<Diagnosis, "problem">> = []) => findings.map(({ problem }) => problem);
   const expected = problems(diagnose(view));
   assert.match(expected.join(), /replicatefrom=gone.*first problem.*second problem/);
   for (const problem of expected) assert(showCluster(view, { format: "pretty", colors }).includes(problem), problem);

@@ -262,7 +262,7 @@ test("a primary whose lease this node knows to have run out does not take writes
 test("the page shows the newest operation as GET /operations returns it", async () => {
   const steps = [{ action: "restart", node: "b", text: "restart b" }] as const;
   const plan = { kind: "rollingRestart", primary: "a", timeoutMs: 1, steps } as const;
-  const view = primaryView({ operations: [1, 2].map((id) => newOperation(id, plan, "ann", 0)) });
+  const view = primaryView({ operations: [1, 2].map((id) => newOperation(id, plan, "an operator on node a", 0)) });
   const response = await createApp({ view: () => view, onRequestError: assert.fail }).request("/operations");
   const { operation } = pageState(view, false);
   assert.equal(operation?.summary, "operation 2 (rolling restart) is at step 1 of 1 (restart b)");

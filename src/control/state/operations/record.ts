@@ -1,6 +1,6 @@
 /**
  * The record of an operation with several steps, as the replicated state holds it (docs/internals/operations.md).
- * Unauthenticated readers see it, so it must never contain a secret.
+ * Readers of the status see it, so it must never contain a secret.
  */
 import * as v from "valibot";
 import * as s from "../../values/schema.js";

@@ -1,25 +1,40 @@
 /** Backups for a reader who has not authenticated. Whatever pgBackRest has said can name the repository. */
 
-import type { NodeView } from "../../../control/view/node-view.js";
+import { each, type Field, fields, hidden, type Item, shown } from "../../../http/allow-list.js";
 import { canceledBy, wasCanceled } from "../state/record.js";
+import type { BackupsView } from "../state/view-types.js";
 
-const details = 'see "pg_replica doctor"';
-
-export function anonymousBackups({ backups }: NodeView): Partial<NodeView> {
-  if (backups === undefined) return {};
-  const { lastBackup, lastVerification, failures } = backups;
-  return {
-    backups: {
-      ...backups,
-      location: "",
-      stanza: "",
-      lastBackup: lastBackup?.warnings ? { ...lastBackup, warnings: [details] } : lastBackup,
-      lastVerification: lastVerification && { ...lastVerification, text: "" },
-      failures: failures.map((failure) => ({
-        ...failure,
-        message: wasCanceled(failure.message) ? `${canceledBy}an operator` : details,
-      })),
-      ended: [],
-    },
-  };
-}
+export const anonymousBackups = fields<BackupsView>({
+  location: () => "",
+  stanza: () => "",
+  lastBackup: fields<Field<BackupsView, "lastBackup">>({
+    atMs: shown,
+    kind: shown,
+    label: shown,
+    bytes: shown,
+    warnings: hidden,
+  }),
+  lastVerification: fields<Field<BackupsView, "lastVerification">>({
+    atMs: shown,
+    node: shown,
+    label: shown,
+    text: () => "",
+  }),
+  recoverable: fields<Field<BackupsView, "recoverable">>({ fromMs: shown, untilMs: shown }),
+  awaitsFirst: shown,
+  running: fields<Field<BackupsView, "running">>({
+    id: shown,
+    kind: shown,
+    node: shown,
+    sinceMs: shown,
+    percent: shown,
+  }),
+  failures: each<Item<BackupsView, "failures">>({
+    kind: shown,
+    atMs: shown,
+    message: (message) => (wasCanceled(message) ? `${canceledBy}an operator` : 'see "pg_replica doctor"'),
+  }),
+  overdue: shown,
+  jobs: shown,
+  ended: () => [],
+});
