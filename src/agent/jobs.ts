@@ -150,6 +150,7 @@ export class Jobs {
         this.#node.lastCommit.poll();
         this.#node.walBound.poll();
         this.#node.startBlocker.poll();
+        this.#watchWrites();
         // Waiting for a stalled server is no reason to fail the liveness check.
         if (this.#node.health.unresponsive() !== null) this.stalledAtMs = this.#node.clock.now();
         this.#node.reconciler.regularKick();
@@ -160,6 +161,15 @@ export class Jobs {
       }),
       this.#node.periodic.every(timings.renewEveryMs, probe),
     ];
+  }
+
+  /** The job that submits the notes sleeps while there are none. */
+  #watchWrites(): void {
+    const { optional, lease, serverStatus, periodic } = this.#node;
+    if (!lease.open) return;
+    optional.notes.run((notes) => {
+      if (notes.watchWrites(this.#node, lease, serverStatus.observation)) periodic.wake();
+    });
   }
 
   scheduleNodeJobs(splitBrain: Polled & JobOwner, latency: { check(): void }): void {

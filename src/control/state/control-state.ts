@@ -24,6 +24,8 @@ export const factSchema = s.variant("kind", [
   s.object({ kind: v.literal("keptWal"), node: s.name, fromLsn: s.lsn }),
   /** A restore may be unable to pass some WAL. `problem` is the entry's text without its advice. */
   s.object({ kind: v.literal("archiveGap"), problem: s.text, damagedAfter: s.optional(s.lsn) }),
+  /** Writes were interrupted without a change of primary. Recorded from protocol 7 on. */
+  s.object({ kind: v.literal("outage") }),
 ]);
 export type HistoryFact = s.Infer<typeof factSchema>;
 

@@ -43,7 +43,7 @@ const details = 'Run "pg_replica history" for the details.';
 
 /** Any other text is written anew. To cut it short would rely on its wording. */
 function anonymousText(text: string, { kind, node, fact }: HistoryEntry): string {
-  if (harmlessKinds.has(kind)) return text;
+  if (harmlessKinds.has(kind) || fact?.kind === "outage") return text;
   if (fact?.kind === "canceledByOperator") return canceledByOperator;
   if (fact?.kind === "drainTimeout") return `The switchover was canceled because the drain timed out. ${details}`;
   if (kind === "cancelHandover") return `The switchover was canceled. ${details}`;
@@ -59,6 +59,6 @@ export const anonymousHistory = cached(
     node: shown,
     text: anonymousText,
     loss: hidden,
-    fact: hidden,
+    fact: ({ kind }) => (kind === "outage" ? { kind } : undefined),
   }),
 );
