@@ -61,7 +61,8 @@ export function createListener(app: AppOptions): RequestListener {
     outgoing.writeHead(200, { "Content-Type": "text/event-stream; charset=utf-8", ...always, ...sharing });
     const isAllowed = async () =>
       isAuthenticated ? (await readAccess(app, request, certified)).isAuthenticated : !protectReads?.();
-    (isAuthenticated ? events : anonymousEvents).add(outgoing, isAllowed, url.searchParams.has("changes"));
+    const stream = isAuthenticated ? events : anonymousEvents;
+    stream.add(outgoing, isAllowed, url.searchParams.has("changes"), url.searchParams.get("after"));
   }
 
   return inOrder((incoming, outgoing, takeTurn) => {

@@ -9,6 +9,7 @@ import {
   verdictsOf,
   writesVerdict,
 } from "../control/diagnosis/problems.js";
+import { whyFailoverIsBlocked } from "../control/diagnosis/waiting.js";
 import type { HistoryEntry } from "../control/state/control-state.js";
 import { formatToken } from "../control/values/token.js";
 import { describeSingleCopy, singleCopy } from "../control/view/copies.js";
@@ -112,6 +113,8 @@ export interface PageState extends PageCards {
   readonly planned?: string;
   /** The step at which a switchover is. */
   readonly switchover?: string;
+  /** What a failover waits for, once it has stopped advancing. */
+  readonly blocked?: string;
   readonly scheduled?: NonNullable<NodeView["scheduled"]>;
   readonly slots: readonly PageSlot[];
   /** Null if the primary does not archive. */
@@ -135,6 +138,8 @@ export interface PageEvent {
   readonly token: string | null;
   readonly node: string | null;
   readonly text: string;
+  /** True for the notice that writes were interrupted without a change of primary. */
+  readonly isOutage?: true;
 }
 
 const shownEvents = 100;
@@ -153,6 +158,7 @@ export function pageState(fullView: NodeView, takesChanges: boolean, nowMs: numb
   const own = view.self.name === primary?.name;
   const findings = diagnose(view);
   const operation = view.operations?.at(-1);
+  const blocked = whyFailoverIsBlocked(view, nowMs);
   return {
     atMs: nowMs,
     node: view.self.name,
@@ -182,6 +188,7 @@ export function pageState(fullView: NodeView, takesChanges: boolean, nowMs: numb
     ...(view.isStopped && { isStopped: true }),
     ...(view.planned !== undefined && { planned: view.planned }),
     ...(view.switchover !== undefined && { switchover: view.switchover }),
+    ...(blocked !== null && { blocked }),
     ...(view.scheduled && { scheduled: view.scheduled }),
     slots: pageSlots(view, findings),
     archive: pageArchive(view, findings),
@@ -283,5 +290,6 @@ export function pageEvents(history: readonly HistoryEntry[]): PageEvent[] {
     token: entry.token === null ? null : formatToken(entry.token),
     node: entry.node,
     text: entry.text,
+    ...(entry.fact?.kind === "outage" && { isOutage: true }),
   }));
 }

@@ -14,6 +14,7 @@ import { authorize, type Caller, type Denial, type TokenSource } from "./auth.js
 import { flagField, readBody, textField } from "./body.js";
 import { type Dispatch, onBehalfOf, type RunCommand } from "./commands.js";
 import { hasConfigToken, writeConfig } from "./config.js";
+import { withDeadline } from "./deadline.js";
 import { BodyError } from "./errors.js";
 import { httpFeatures } from "./features.js";
 import { type NodeWrite, reinitialize, reload } from "./node-writes.js";
@@ -114,7 +115,7 @@ export async function answerWrite(
   if (denial !== null || options === null) return denied(denial);
   const caller = keyed?.caller ?? (isPrivileged ? "httpAdmin" : "httpOperator");
   try {
-    return await handler(request, { ...options, command: onBehalfOf(caller, options.command) });
+    return await handler(request, { ...options, command: onBehalfOf(caller, withDeadline(request, options.command)) });
   } catch (error) {
     if (error instanceof BodyError) return json(error.status, { error: error.code, message: error.message });
     if (isRefusal(error)) return refused(error, path);

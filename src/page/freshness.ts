@@ -1,7 +1,8 @@
 /** Marks the page as out of date while no node reports to it, and links to the pages of the other members. */
 import type { PageState } from "../http/page-model.js";
-import { byId, element, hasChanged, setText } from "./dom.js";
+import { byId, element, hasChanged, setText, setTone } from "./dom.js";
 import { dateTimeText } from "./layout.js";
+import { isExpectedSilence } from "./planned-work.js";
 
 export interface Report {
   readonly state: PageState;
@@ -18,11 +19,16 @@ export function showCurrent({ quorum }: PageState): void {
 /** @param last the newest report, or null if there has been none */
 export function showStale(last: Report | null): void {
   document.body.dataset.freshness = "stale";
-  document.title = "connection lost · pg_replica";
+  const isExpected = last !== null && isExpectedSilence(last.state, Date.now() - last.receivedAtMs);
+  const [label, tone] = isExpected ? ["planned work", "warn"] : ["connection lost", "bad"];
+  document.title = `${label} · pg_replica`;
+  setText(byId("pill"), label);
+  setTone(byId("pill"), tone);
   const banner = byId("banner");
+  setTone(banner, tone);
   banner.hidden = false;
   // Each failed attempt to reconnect comes here. Redrawing would take the focus from a link.
-  if (!hasChanged(banner, last?.receivedAtMs ?? null)) return;
+  if (!hasChanged(banner, [last?.receivedAtMs, isExpected])) return;
   if (last === null) {
     setText(banner, "The connection is lost. The page keeps trying to reconnect.");
     return;
@@ -35,7 +41,7 @@ export function showStale(last: Report | null): void {
     origin === null || name === state.node ? [] : [" ", element("a", { href: `${origin}/ui` }, name)],
   );
   banner.replaceChildren(
-    `The connection is lost, and this page has been out of date since ${time}. It keeps trying to reconnect.`,
+    `${isExpected ? `${state.node} is restarting for planned work` : "The connection is lost"}, and this page has been out of date since ${time}. It keeps trying to reconnect.`,
     ...(links.length === 0 ? [] : [" You can also open the page of another node:", ...links]),
   );
 }

@@ -1,4 +1,4 @@
-/** Summarizes the latest change of primary in the history. Pure. */
+/** Finds the changes of primary in the history. Pure. */
 import type { PageEvent } from "../http/page-model.js";
 
 export function lastChangeText(events: readonly PageEvent[], formatTime: (atMs: number) => string): string {
@@ -14,4 +14,12 @@ export function lastChangeText(events: readonly PageEvent[], formatTime: (atMs: 
   const request = steps.findLast(({ kind }) => kind === "handover" || kind === "cancelHandover");
   const isPlanned = request?.kind === "handover" && steps.some(({ kind }) => kind === "release");
   return `Latest change of primary: ${isPlanned ? "switchover" : "failover"} from ${from} to ${opened.node} on ${time}.`;
+}
+
+/** Returns the entry that has ended the first switchover after `index`, or undefined while that has not begun or ended. */
+export function switchoverEnd(events: readonly PageEvent[], index: number): PageEvent | undefined {
+  const start = events.find((event) => event.index > index && event.kind === "handover");
+  return (
+    start && events.find((event) => event.index > start.index && ["cancelHandover", "opened"].includes(event.kind))
+  );
 }

@@ -1,7 +1,8 @@
 /** Computes the topology diagram's node positions, arrow labels and headline. */
+import { eventTitle } from "../control/view/event-titles.js";
 import { idleRoleTitle } from "../control/view/roles.js";
 import { replicationTree } from "../control/view/tree.js";
-import type { PageMember, PageReadiness, PageState } from "../http/page-model.js";
+import type { PageEvent, PageMember, PageReadiness, PageState } from "../http/page-model.js";
 
 export type Tone = "good" | "warn" | "bad" | "idle";
 
@@ -11,15 +12,27 @@ export interface Place {
   readonly y: number;
 }
 
-export const boxWidth = 218;
-export const boxHeight = 104;
+export const boxHeight = 124;
+export const boxPadding = 14;
+/** The widths of a character in the two monospaced fonts of a box (page.css). */
+const nameCharWidth = 9.7;
+const lineCharWidth = 7.3;
+const leastBoxWidth = 240;
 const gap = 34;
 const rowGap = 92;
 const margin = 8;
+/** In a single column, the distance between boxes, and by how much a standby is indented. */
+const stackGap = 34;
+export const stackIndent = 26;
+/** A diagram that would have to shrink more than this is drawn as a single column. */
+const leastScale = 0.7;
 
 export interface Layout {
   readonly width: number;
   readonly height: number;
+  /** Fits the longest name. */
+  readonly boxWidth: number;
+  readonly isStacked: boolean;
   readonly places: readonly Place[];
   /** The position of the placeholder for a missing primary, or null if there is a primary. */
   readonly ghost: { readonly x: number; readonly y: number } | null;
@@ -27,31 +40,51 @@ export interface Layout {
 }
 
 /** Places the primary at the top, and each standby one row below its upstream, sorted by site and name. */
-export function layOut(state: PageState): Layout {
+export function layOut(state: PageState, availableWidth = Number.POSITIVE_INFINITY): Layout {
   const members = [...state.members].sort((a, b) => (`${a.site} ${a.name}` < `${b.site} ${b.name}` ? -1 : 1));
   const isChosen = state.phase === "promoted" || state.phase === "granted";
   const top =
     members.find((member) => member.role === "primary" || member.role === "promoting" || member.isStandbyLeader) ??
     (isChosen ? members.find((member) => member.name === state.primary) : undefined);
+  const longestName = Math.max(...members.map(({ name }) => name.length));
+  const boxWidth = Math.max(leastBoxWidth, Math.ceil(longestName * nameCharWidth) + 2 * boxPadding);
   let columns = 0;
   let previousDepth = 1;
   const below = [...replicationTree(members, top)].filter(([member]) => member !== top);
-  const places = below.map(([member, depth]): Place => {
+  const spread = below.map(([member, depth]): Place => {
     // A first child shares its upstream's column.
     if (depth <= previousDepth) columns += 1;
     previousDepth = depth;
     return { member, x: margin + (columns - 1) * (boxWidth + gap), y: margin + depth * (boxHeight + rowGap) };
   });
-  const width = Math.max(columns, 1) * (boxWidth + gap) - gap + 2 * margin;
-  const lower = Math.max(margin + boxHeight + rowGap, ...places.map(({ y }) => y));
-  if (top !== undefined) places.unshift({ member: top, x: (width - boxWidth) / 2, y: margin });
+  const spreadWidth = Math.max(columns, 1) * (boxWidth + gap) - gap + 2 * margin;
+  const isStacked = availableWidth < leastScale * spreadWidth;
+  const places = isStacked
+    ? below.map(([member, depth], row) => ({
+        member,
+        x: margin + depth * stackIndent,
+        y: margin + (row + 1) * (boxHeight + stackGap),
+      }))
+    : spread;
+  const width = isStacked ? Math.max(margin, ...places.map(({ x }) => x)) + boxWidth + margin : spreadWidth;
+  const lower = Math.max(margin + boxHeight + (isStacked ? stackGap : rowGap), ...places.map(({ y }) => y));
+  const first = { x: isStacked ? margin : (width - boxWidth) / 2, y: margin };
+  if (top !== undefined) places.unshift({ member: top, ...first });
   const arrows = places.flatMap((to) => {
     const from = places.find(({ member }) => member.name === to.member.upstream);
     if (from === undefined || from === to || to.member.state !== "streaming") return [];
     return [{ from, to, label: to.member.lagBytes === null ? "lag unknown" : lagText(to.member) }];
   });
-  const ghost = top === undefined ? { x: (width - boxWidth) / 2, y: margin } : null;
-  return { width, height: lower + boxHeight + margin, places, arrows, ghost };
+  const ghost = top === undefined ? first : null;
+  return { width, height: lower + boxHeight + margin, boxWidth, isStacked, places, arrows, ghost };
+}
+
+/** Shortens the host until the line fits its box. The table of members has all of it. */
+export function addressText({ host, port, site }: PageMember, boxWidth: number): string {
+  const room = Math.floor((boxWidth - 2 * boxPadding) / lineCharWidth);
+  const fit = (text: string, length: number) => (text.length <= length ? text : `${text.slice(0, length - 1)}…`);
+  const rest = `:${port}${site ? ` · ${site}` : ""}`;
+  return fit(`${fit(host, Math.max(10, room - rest.length))}${rest}`, room);
 }
 
 export function lagText(member: PageMember): string {
@@ -107,6 +140,7 @@ export function pill(state: PageState): { readonly text: string; readonly tone: 
   if (!state.quorum) return { text: "no Raft leader", tone: "bad" };
   if (isStopped(state)) return { text: "stopped for an operation", tone: "warn" };
   if (state.planned !== undefined) return { text: "planned work", tone: alarm };
+  if (state.blocked !== undefined) return { text: "failover is blocked", tone: "bad" };
   if (state.phase !== "steady" && state.phase !== "empty") return { text: "failover in progress", tone: "warn" };
   if (state.upstream === undefined) {
     if (!state.writable) return { text: "no primary accepts writes", tone: "bad" };
@@ -157,6 +191,7 @@ export function headline(state: PageState): string {
     return `${state.node} ${state.whyNoQuorum ?? "cannot reach a majority of the members"}; this page may be out of date.${gone}`;
   if (isStopped(state)) return `The cluster is stopped for the ${state.operation?.kind ?? "running operation"}.`;
   if (state.planned !== undefined) return `Planned work: ${state.planned}.`;
+  if (state.blocked !== undefined) return `The failover is blocked, and may need an operator: ${state.blocked}.${gone}`;
   if (state.upstream !== undefined) {
     const leader = state.members.find(({ isStandbyLeader }) => isStandbyLeader);
     const source = leader?.upstream ? ` and streams from ${leader.upstream}` : "";
@@ -211,10 +246,11 @@ function sentenceOn(members: readonly PageMember[], what: string): string {
   return ` ${members.map(({ name }) => name).join(" and ")} ${members.length === 1 ? "is" : "are"} ${what}.`;
 }
 
-export function eventTone(kind: string): Tone {
-  if (kind === "opened") return "good";
-  if (kind === "begin" || kind === "release" || /cancel/i.test(kind)) return "warn";
-  return "idle";
+export function eventLabel({ kind, isOutage }: PageEvent): { readonly text: string; readonly tone: Tone } {
+  if (isOutage) return { text: "Writes interrupted", tone: "warn" };
+  const text = eventTitle(kind);
+  if (kind === "opened") return { text, tone: "good" };
+  return { text, tone: kind === "begin" || kind === "release" || /cancel/i.test(kind) ? "warn" : "idle" };
 }
 
 const padded = (value: number, digits = 2) => String(value).padStart(digits, "0");
@@ -224,14 +260,25 @@ export function clockText(atMs: number): string {
   return new Date(atMs).toTimeString().slice(0, 8);
 }
 
-export function dateTimeText(atMs: number): string {
+/** Such as "UTC" or "UTC+05:30". Abbreviations are ambiguous. */
+export function zoneText(atMs: number): string {
+  const minutes = -new Date(atMs).getTimezoneOffset();
+  const offset = `${padded(Math.floor(Math.abs(minutes) / 60))}:${padded(Math.abs(minutes) % 60)}`;
+  return minutes === 0 ? "UTC" : `UTC${minutes > 0 ? "+" : "-"}${offset}`;
+}
+
+function dateText(atMs: number): string {
   const at = new Date(atMs);
-  return `${at.getFullYear()}-${padded(at.getMonth() + 1)}-${padded(at.getDate())} ${clockText(atMs)}`;
+  return `${at.getFullYear()}-${padded(at.getMonth() + 1)}-${padded(at.getDate())}`;
+}
+
+export function dateTimeText(atMs: number): string {
+  return `${dateText(atMs)} ${clockText(atMs)} ${zoneText(atMs)}`;
 }
 
 /** The steps of a failover are milliseconds apart. */
 export function eventTimeText(atMs: number): string {
-  return `${dateTimeText(atMs)}.${padded(new Date(atMs).getMilliseconds(), 3)}`;
+  return `${dateText(atMs)} ${clockText(atMs)}.${padded(new Date(atMs).getMilliseconds(), 3)} ${zoneText(atMs)}`;
 }
 
 export function secondsText(ms: number | null): string {

@@ -1,16 +1,15 @@
 /** Entry point of the status page: renders the event stream and reports a lost connection. */
-import { eventTitle } from "../control/view/event-titles.js";
 import type { PageEvent, PageMember, PageState } from "../http/page-model.js";
 import { Actions } from "./actions.js";
 import { showCards } from "./cards.js";
-import { Connection } from "./connection.js";
+import { Connection, type ConnectionEvents } from "./connection.js";
 import { byId, element, hasChanged, setText, setTone } from "./dom.js";
 import { type Report, showCurrent, showStale } from "./freshness.js";
 import { lastChangeText } from "./last-change.js";
 import {
   dateTimeText,
+  eventLabel,
   eventTimeText,
-  eventTone,
   headline,
   lagText,
   modeText,
@@ -20,20 +19,24 @@ import {
   secondsText,
 } from "./layout.js";
 import { showOperation } from "./operation.js";
+import { AlarmDelay } from "./planned-work.js";
 import { Plots } from "./plots.js";
 import { showReadiness } from "./readiness.js";
+import { addScrollHints } from "./scroll-hints.js";
 import { Topology } from "./topology.js";
 
 const topology = new Topology(byId("topology"));
 const plots = new Plots();
 const actions = new Actions();
+const alarmDelay = new AlarmDelay();
 let lastReport: Report | null = null;
 
-const connection = new Connection({
-  onState: (state) => {
+const events: ConnectionEvents = {
+  onState: (state, home) => {
+    actions.show(state, home);
+    if (alarmDelay.holdsBack(state, performance.now())) return;
     lastReport = { state, receivedAtMs: Date.now() };
     showCurrent(state);
-    const home = connection.origin === location.origin;
     setText(byId("from"), `reported by ${state.node}${home ? "" : "; the node that served this page is unreachable"}`);
     setText(byId("cluster"), state.name ?? "pg_replica");
     document.title = `${state.primary ?? "no primary"} · pg_replica`;
@@ -49,20 +52,21 @@ const connection = new Connection({
     topology.show(state);
     plots.show(state);
     showRows(state);
-    actions.show(state, home);
   },
-  onHistory: showEvents,
+  onHistory: (history) => {
+    showEvents(history);
+    actions.showHistory(history);
+  },
   onLost: () => {
     showStale(lastReport);
     if (lastReport !== null) showRows(lastReport.state, Date.now() - lastReport.receivedAtMs);
     plots.lost();
-    setText(byId("pill"), "connection lost");
-    setTone(byId("pill"), "bad");
     showReadiness(undefined);
     actions.lost();
   },
-});
-connection.start();
+};
+new Connection(events, () => actions.token).start();
+addScrollHints();
 
 const factNames = ["Cluster ID", "Term", "Token", "Lease left", "Raft leader", "Mode"] as const;
 
@@ -129,7 +133,8 @@ function showEvents(events: readonly PageEvent[]): void {
   setText(byId("last-change"), lastChangeText(events, dateTimeText));
   byId("events").replaceChildren(
     ...[...events].reverse().map((event) => {
-      const chip = element("span", { class: "chip", "data-tone": eventTone(event.kind) }, eventTitle(event.kind));
+      const label = eventLabel(event);
+      const chip = element("span", { class: "chip", "data-tone": label.tone }, label.text);
       const time = element("time", { datetime: new Date(event.atMs).toISOString() }, eventTimeText(event.atMs));
       return element("li", {}, time, chip, element("span", {}, event.text));
     }),

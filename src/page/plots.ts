@@ -2,7 +2,7 @@
 import uPlot from "uplot";
 import type { PageState } from "../http/page-model.js";
 import { byId, setText } from "./dom.js";
-import { bytesText, clockText, secondsText } from "./layout.js";
+import { bytesText, clockText, secondsText, zoneText } from "./layout.js";
 
 const keptSeconds = 300;
 const height = 190;
@@ -83,7 +83,15 @@ class Plot {
           y: { range: (_plot, _low, top) => [0, Math.max(this.#minTop, (top ?? 0) * 1.1)] },
         },
         axes: [
-          { ...axis, space: 72, values: (_plot, ticks) => ticks.map((seconds) => clockText(seconds * 1000)) },
+          {
+            ...axis,
+            label: zoneText(Date.now()),
+            size: 28,
+            labelSize: 16,
+            labelFont: "12px system-ui, sans-serif",
+            space: 72,
+            values: (_plot, ticks) => ticks.map((seconds) => clockText(seconds * 1000)),
+          },
           { ...axis, size: 76, values: (_plot, ticks) => ticks.map((tick) => format(tick)) },
         ],
         series: [

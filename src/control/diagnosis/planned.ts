@@ -75,6 +75,9 @@ function plannedOn(member: MemberView, operation: Operation | undefined, input: 
   const joined = state.history.findLast(({ kind, node }) => kind === "addMember" && node === member.name);
   if (member.raftRole === "learner" && isComing && isRecent(joined, patienceMs)) return "is joining the cluster";
   const change = lastChange(state);
+  // The former primary's next agent does not know why its server was stopped.
+  const hasHandedOver = isSwitchover(change) && change[0]?.node === member.name;
+  if (hasHandedOver && member.state === "starting" && isRecent(change.at(-1), patienceMs)) return stopTexts.switchover;
   const isAfterPlan = isSwitchover(change) || change.at(-1)?.kind === "claimRestart";
   const reconnects = member.state === "in recovery" && state.phase.kind === "steady" && isAfterPlan;
   return reconnects && isRecent(change.at(-1), reconnectMs) ? "is reconnecting to the primary" : null;

@@ -2,6 +2,7 @@
 
 import type { Millis, NodeId } from "../../raft/types.js";
 import { describeSet } from "../durability/rules.js";
+import { noPrimaryYet } from "../failover/waits.js";
 import type { HeardGossip } from "../peers/heard.js";
 import type { ControlState } from "../state/control-state.js";
 import { currentHolder } from "../state/queries.js";
@@ -38,4 +39,13 @@ function describeStall(state: ControlState, gossip: HeardGossip, now: Millis): s
   const set = state.durability.target ?? state.durability;
   if (!commitsStalled || role !== "primary" || lease === null || set.acks === 0) return null;
   return `commits wait for ${describeSet(state, set)}; one has been unconfirmed for more than ${stallMs / 1000} s`;
+}
+
+/** Returns null unless a failover has taken no step for longer than its own waits last. It may then never end without an operator. */
+export function whyFailoverIsBlocked(view: NodeView, wallMs: Millis): string | null {
+  const { phase, quorum, planned, promotionAdvances, history, leaseMs, waitingFor } = view;
+  if (phase === "steady" || phase === "empty" || !quorum || planned !== undefined || promotionAdvances) return null;
+  const step = history.findLast(({ kind }) => ["begin", "amendRecruit", "promote", "grant", "marked"].includes(kind));
+  if (step === undefined || wallMs - step.atMs < Math.max(2 * leaseMs, 5000)) return null;
+  return waitingFor?.replace(noPrimaryYet, "") ?? "no node has become the primary";
 }

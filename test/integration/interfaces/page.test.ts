@@ -4,15 +4,17 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { after } from "node:test";
 import { fileURLToPath } from "node:url";
+import pg from "pg";
 import type { Browser, Page } from "playwright-core";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { copyTo, fillSegment } from "../../support/archives.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
 import { pgReplica, succeed } from "../../support/commands.js";
-import { freezeReceivers } from "../../support/freeze.js";
+import { freezeHost, freezeReceivers } from "../../support/freeze.js";
 import { configureHttpToken } from "../../support/http-token.js";
 import { trapPromotion } from "../../support/promotion-trap.js";
 import { expectAccessible, launchBrowser } from "./browser.js";
@@ -26,7 +28,8 @@ const deadlineMs = 30_000;
 let browser: Browser;
 // Starting a browser overloads the machine, so do it before the cluster runs.
 const settings = { wal_level: "logical", archive_mode: "on", archive_command: copyTo("../archive") };
-const { scenario } = useCluster({ names: ["db1", "db2", "db3"], failoverTimeoutMs: 6000, settings }, async () => {
+const hosts = ["pg-prod-eu-west-1a", "pg-prod-eu-west-1b", "pg-prod-eu-west-1c"];
+const { scenario } = useCluster({ names: hosts, failoverTimeoutMs: 6000, settings }, async () => {
   browser = await launchBrowser();
   if (images !== null) await mkdir(images, { recursive: true });
 });
@@ -71,6 +74,11 @@ async function onPage(
       globalThis.seen = [];
       const pill = document.getElementById("pill");
       new MutationObserver(() => seen.push(pill.textContent)).observe(pill, { childList: true });
+      globalThis.alarms = new Set();
+      new MutationObserver(() => {
+        for (const red of document.querySelectorAll("[data-tone=bad]:not(#result)"))
+          if (red.checkVisibility()) alarms.add((red.closest("li") ?? red).textContent.trim());
+      }).observe(document.body, { subtree: true, childList: true, attributeFilter: ["data-tone", "hidden"] });
       // The headless shell has no tab that would load the icon.
       new Image().src = document.querySelector("link[rel=icon]").href;
     `);
@@ -85,6 +93,10 @@ async function onPage(
 
 /** What the pill has shown since the page was loaded. */
 const pillsOf = (page: Page) => page.evaluate<string[]>("seen");
+
+/** Returns the texts that have been red since the last call. */
+const takeAlarms = (page: Page) =>
+  page.evaluate<string[]>("(() => { const all = [...alarms]; alarms.clear(); return all; })()");
 
 const focusOf = (page: Page) => page.evaluate<string>("document.activeElement.id || document.activeElement.tagName");
 
@@ -106,11 +118,25 @@ async function shoot(page: Page, name: string, last: string): Promise<void> {
 const waitInPage = (page: Page, condition: string) =>
   waitFor(condition, () => page.evaluate<boolean>(condition), deadlineMs);
 
-/** On a phone, only the tables may scroll sideways. */
+/** Each text of the topology lies within its box, covers no other, and is large enough to read. */
+async function expectLegibleBoxes(page: Page): Promise<void> {
+  await waitInPage(
+    page,
+    `[...document.querySelectorAll(".node")].every((node) => {
+      const box = node.querySelector(".box").getBoundingClientRect();
+      const texts = [...node.querySelectorAll("text")].map((text) => text.getBoundingClientRect());
+      return texts.every(({ top, right, height }, at) => right <= box.right && height >= 10 && top >= (texts[at - 1]?.bottom ?? 0));
+    })`,
+  );
+}
+
+/** On a phone, only the tables may scroll sideways, and they say so. */
 async function expectFitsPhone(page: Page, name: string): Promise<void> {
   const desktop = page.viewportSize() ?? assert.fail("the page has no viewport");
   await page.setViewportSize({ width: 360, height: 740 });
   await waitInPage(page, "document.documentElement.scrollWidth <= 360");
+  await page.locator("#members .scroll-hint").waitFor();
+  await expectLegibleBoxes(page);
   await page.screenshot({ fullPage: true, path: join(keptImages, `${name}-narrow.png`) });
   await page.setViewportSize(desktop);
 }
@@ -186,10 +212,12 @@ scenario(
             await sees(page, `#rows tr[data-member=${name}]`, /Quorum standby.*streaming/);
           }
           await sees(page, "#events li .chip", "Primary open");
-          await sees(page, "#events time", /^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}$/);
+          await sees(page, "#events time", /^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} UTC$/);
           await waitInPage(page, `document.querySelectorAll(".plot canvas").length === 2`);
           await sees(page, "#last-change", `Node ${primary} has been the primary since`);
           assert.equal(await page.locator("#facts").isVisible(), false);
+          await expectLegibleBoxes(page);
+          assert.equal(await page.locator("#members .scroll-hint").isVisible(), false);
           await shoot(page, `page-${scheme}`, "#members");
           await expectFitsPhone(page, scheme);
           await page.locator("summary").click();
@@ -203,7 +231,7 @@ scenario(
 );
 
 scenario("the page of an idle cluster gets only heartbeats, and stays connected", async (cluster) => {
-  await onPage(cluster, "db2", async (page) => {
+  await onPage(cluster, (await standbysOf(cluster)).standby, async (page) => {
     await page.evaluate(`
       globalThis.heartbeats = 0;
       const source = new EventSource("/events?changes");
@@ -231,6 +259,7 @@ scenario("the page says when commits wait, and when they have only one copy", as
       await commit;
     }
     await sees(page, "#pill", "healthy");
+    await sees(page, "#events li", /Writes interrupted.*for about \d+ s, because commits waited for standbys/);
 
     await succeed(cluster, primary, "config", "set", "pg_replica.synchronous=async", "--yes");
     await sees(page, "#mode", "Asynchronous mode");
@@ -241,6 +270,23 @@ scenario("the page says when commits wait, and when they have only one copy", as
     await sees(page, "#pill", "healthy");
     assert.equal(await page.locator("#note").isVisible(), false);
   });
+});
+
+scenario("a time without a majority is in the history, although the primary stays", async (cluster) => {
+  const { primary, standby, other } = await standbysOf(cluster);
+  await succeed(cluster, primary, "pause", "--yes");
+  const lapsedMs = async () => (await cluster.node(primary).view()).self.lapses?.totalMs ?? 0;
+  const beforeMs = await lapsedMs();
+  const thaws = [standby, other].map((name) => freezeHost(cluster.node(name)));
+  try {
+    await waitFor("the lease to lapse", async () => (await lapsedMs()) > beforeMs + 1000, deadlineMs, 250);
+  } finally {
+    for (const thaw of thaws) thaw();
+  }
+  await onPage(cluster, primary, (page) =>
+    sees(page, "#events li", /Writes interrupted.*its lease was not renewed\. It remained the primary/),
+  );
+  await succeed(cluster, primary, "resume", "--yes");
 });
 
 scenario("the page draws no missing primary while it connects", async (cluster) => {
@@ -314,6 +360,7 @@ scenario("pause, resume and switchover work with the token, using only the keybo
     await sees(page, "#pause", "Resume failover");
     await page.keyboard.press("Enter");
     await sees(page, "#pill", "healthy");
+    await takeAlarms(page);
     await page.keyboard.press("Shift+Tab");
     await page.keyboard.press("Enter");
     await page.locator("#candidate").focus();
@@ -325,11 +372,92 @@ scenario("pause, resume and switchover work with the token, using only the keybo
     await sees(page, "#result", `Successfully switched over to "${standby}"`);
     await sees(page, "#last-change", `switchover from ${before.primary} to ${standby}`);
     await sees(page, "#headline", `${standby} is the primary, and`);
+    await sees(page, "#pill", "healthy");
+    assert.deepEqual(await takeAlarms(page), []);
   });
   await cluster.waitForHealthy();
   const after = await standing(cluster);
   expectOnePromotion(before, after);
   assert.equal(after.primary, standby);
+});
+
+scenario(
+  "the primary's page follows a switchover to its end, and shows the causes once it is unlocked",
+  async (cluster) => {
+    const { primary, standby } = await standbysOf(cluster);
+    const switchOver = async (page: Page) => {
+      await page.locator("#switchover").click();
+      await page.locator("#candidate").selectOption(standby);
+      await page.locator("#confirm button[value=ok]").click();
+    };
+    const token = await configureHttpToken(cluster, primary);
+    await succeed(cluster, primary, "config", "set", "pg_replica.drain_timeout=500ms", "--yes");
+    await onPage(cluster, primary, async (page) => {
+      await sees(page, "#pill", "healthy");
+      await unlock(page, token);
+      const session = new pg.Client({ ...serverConfig(cluster, cluster.node(primary)), application_name: "payroll" });
+      await session.connect();
+      try {
+        await session.query("BEGIN; SELECT txid_current()");
+        await switchOver(page);
+        await sees(page, "#result[data-tone=bad]", /The switchover was canceled.*payroll/);
+      } finally {
+        await session.end();
+      }
+      await page.locator("#lock").click();
+      await sees(page, "#events li", "The switchover was canceled because the drain timed out.");
+      assert.doesNotMatch(await page.content(), /payroll/);
+
+      await ask(cluster, standby, "ALTER SYSTEM SET work_mem = '77MB'");
+      await ask(cluster, standby, "SELECT pg_reload_conf()");
+      await sees(page, "#findings li", 'the check "drift" has found a problem');
+      await unlock(page, token);
+      await sees(page, "#findings li", "work_mem");
+      await ask(cluster, standby, "ALTER SYSTEM RESET work_mem");
+      await ask(cluster, standby, "SELECT pg_reload_conf()");
+      await succeed(cluster, primary, "config", "unset", "pg_replica.drain_timeout", "--yes");
+      await sees(page, "#pill", "healthy");
+
+      await takeAlarms(page);
+      await switchOver(page);
+      await sees(page, "#result[data-tone=good]", `Node ${standby} is the primary and accepts writes`);
+      await sees(page, "#from", new RegExp(`^reported by ${primary}$`));
+      await sees(page, "#pill", "healthy");
+      assert.deepEqual(await takeAlarms(page), []);
+    });
+  },
+);
+
+scenario("an action runs beside six other tabs, and never if it arrives late", async (cluster) => {
+  const { standby } = await standbysOf(cluster);
+  const token = await configureHttpToken(cluster, standby);
+  await onPage(cluster, standby, async (page) => {
+    const tabs: Page[] = [];
+    while (tabs.length < 6) {
+      const tab = await page.context().newPage();
+      tabs.push(tab);
+      await tab.setViewportSize({ width: 360, height: 100 });
+      await tab.goto(page.url());
+      await sees(tab, "#from", `reported by ${standby}`);
+    }
+    await unlock(page, token);
+    await page.locator("#pause").click();
+    await sees(page, "#pause", "Resume failover");
+    await page.locator("#pause").click();
+    await sees(page, "#pause", "Pause failover");
+    await Promise.all(tabs.map((tab) => tab.close()));
+
+    const before = await standing(cluster);
+    await page.route("**/switchover", async (route) => {
+      const startBefore = Number(route.request().headers()["start-before"]);
+      await waitFor("the request to be late", () => Date.now() > startBefore, deadlineMs);
+      await route.continue();
+    });
+    await page.locator("#switchover").click();
+    await page.locator("#confirm button[value=ok]").click();
+    await sees(page, "#result", "the request arrived too late, and nothing was changed");
+    assert.equal((await standing(cluster)).token, before.token);
+  });
 });
 
 scenario("a dialog that names a former primary is refused, and the result does not stay", async (cluster) => {
@@ -396,9 +524,12 @@ scenario("the page reports a lost connection, falls back to another node, and re
   await onPage(cluster, standby, async (page) => {
     await sees(page, "#pill", "healthy");
     await unlock(page, await configureHttpToken(cluster, standby));
+    await page.keyboard.press("Enter");
     await page.context().route(/\/events\b/, (route) => route.abort());
     await cluster.node(standby).killHost();
     await sees(page, "#banner", "The connection is lost");
+    await page.locator("#confirm button[value=ok]").click();
+    await sees(page, "#result", "Nothing was sent");
     await sees(page, "#pill", "connection lost");
     // A button that can not be pressed now does nothing, and the keyboard keeps its place.
     await page.keyboard.press("Enter");

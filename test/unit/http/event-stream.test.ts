@@ -85,3 +85,30 @@ test("a reader of changes gets only a heartbeat while clocks and positions advan
   tick(2);
   assert.deepEqual(names(changes()), ["state"]);
 });
+
+test("a brief stream ends within half a second, and the next one gets only what has changed since", (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  let view = primaryView();
+  const stream = new EventStream(
+    () => view,
+    () => false,
+  );
+  let after = "";
+  const next = () => {
+    const output = new PassThrough();
+    stream.add(output, async () => true, true, after);
+    t.mock.timers.tick(250);
+    t.mock.timers.tick(250);
+    assert(output.writableEnded && stream.readers === 0);
+    let text = "";
+    for (let chunk = output.read(); chunk !== null; chunk = output.read()) text += chunk;
+    after = /^id: (.+)\n\n$/m.exec(text)?.[1] ?? assert.fail(text);
+    return text.match(/(?<=^event: )(history|state)/gm) ?? text.match(/heartbeat/g);
+  };
+  assert.deepEqual(next(), ["history", "state"]);
+  assert.deepEqual(next(), ["heartbeat"]);
+  view = { ...view, paused: true };
+  assert.deepEqual(next(), ["state"]);
+  view = { ...view, history: view.history.slice(1) };
+  assert.deepEqual(next(), ["history"]);
+});

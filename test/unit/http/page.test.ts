@@ -3,9 +3,12 @@ import { Writable } from "node:stream";
 import { test } from "node:test";
 import { newOperation } from "../../../src/control/operations/progress.js";
 import { type Finding, warning } from "../../../src/control/values/findings.js";
+import { anonymousView } from "../../../src/http/anonymous/view.js";
 import { EventStream } from "../../../src/http/event-stream.js";
-import { memberOrigin, pageState } from "../../../src/http/page-model.js";
+import { memberOrigin, pageEvents, pageState } from "../../../src/http/page-model.js";
+import { switchoverEnd } from "../../../src/page/last-change.js";
 import {
+  addressText,
   eventTimeText,
   headline,
   lagText,
@@ -16,6 +19,7 @@ import {
   positionText,
   roleText,
 } from "../../../src/page/layout.js";
+import { AlarmDelay, isExpectedSilence } from "../../../src/page/planned-work.js";
 import { waitFor } from "../../harness/wait.js";
 import { createApp } from "./app.js";
 import { fakeMember, primaryView, standbyView } from "./fake-view.js";
@@ -216,8 +220,75 @@ test("planned work is not shown as a failure, and does not hide one", () => {
   assert.equal(headline(switchover), "Planned work: a switchover is in progress.");
 });
 
-test("the time of an event has its date", () => {
-  assert.equal(eventTimeText(new Date(2026, 0, 2, 3, 4, 5, 6).getTime()), "2026-01-02 03:04:05.006");
+test("the time of an event has its date and zone", (t) => {
+  const { TZ } = process.env;
+  t.after(() => (TZ === undefined ? delete process.env.TZ : Object.assign(process.env, { TZ })));
+  const timeIn = (zone: string) => {
+    process.env.TZ = zone;
+    return eventTimeText(Date.UTC(2026, 0, 2, 3, 4, 5, 6));
+  };
+  assert.equal(timeIn("UTC"), "2026-01-02 03:04:05.006 UTC");
+  assert.equal(timeIn("Asia/Kolkata"), "2026-01-02 08:34:05.006 UTC+05:30");
+  assert.equal(timeIn("America/St_Johns"), "2026-01-01 23:34:05.006 UTC-03:30");
+});
+
+const historyOf = (...kinds: string[]) =>
+  kinds.map((kind, index) => ({ index, atMs: 0, kind, token: null, node: null, text: "" }));
+
+test("a failover that has stopped advancing is shown as blocked, with its cause", () => {
+  const members = [fakeMember(1, "a", { role: "stopped", state: "unreachable" }), fakeMember(2, "b")];
+  const waitingFor = "no new primary yet: the best node, b, is too far behind";
+  const view = standbyView({ phase: "recruit", members, waitingFor, history: historyOf("opened", "begin") });
+  assert.deepEqual(pill(pageState(view, false, 2000)), { text: "failover in progress", tone: "warn" });
+  const late = pageState(anonymousView(view), false, 7000);
+  assert.deepEqual(pill(late), { text: "failover is blocked", tone: "bad" });
+  assert.match(
+    headline(late),
+    /^The failover is blocked, and may need an operator: the best node, b, is too far behind\./,
+  );
+  const slow = { ...view, phase: "granted", promotionAdvances: true } as const;
+  assert.equal(pill(pageState(slow, false, 7000)).text, "failover in progress");
+});
+
+test("a switchover ends with its own cancellation or opening, and not with an earlier one", () => {
+  const endOf = (...kinds: string[]) => switchoverEnd(pageEvents(historyOf("handover", ...kinds)), 0)?.index;
+  assert.equal(endOf("cancelHandover", "handover"), undefined);
+  assert.equal(endOf("opened", "handover", "cancelHandover"), 3);
+  assert.equal(endOf("handover", "release", "opened"), 3);
+});
+
+test("the silence of a primary that hands over is no alarm, until it lasts", () => {
+  const leaving = pageState(primaryView({ switchover: "writing a checkpoint" }), false);
+  assert(isExpectedSilence(leaving, 3000));
+  assert(!isExpectedSilence(leaving, 31_000));
+  assert(!isExpectedSilence({ ...leaving, node: "b" }, 3000));
+  assert(!isExpectedSilence(pageState(primaryView(), false), 3000));
+});
+
+test("around planned work an alarm is shown once it has lasted for a lease, and otherwise at once", () => {
+  const [calm, leaving, alarm] = [{}, { switchover: "writing a checkpoint" }, { quorum: false }].map((change) =>
+    pageState(primaryView(change), false),
+  );
+  const delay = new AlarmDelay();
+  const isShown = (state: typeof calm, nowMs: number) => !delay.holdsBack(state ?? assert.fail(), nowMs);
+  assert(isShown(alarm, 0));
+  assert(isShown(leaving, 1000));
+  assert(!isShown(alarm, 2000) && isShown(calm, 2100));
+  assert(!isShown(alarm, 3000) && !isShown(alarm, 5900) && isShown(alarm, 6000));
+  assert(isShown(calm, 7000) && isShown(alarm, 31_000));
+});
+
+test("the boxes fit long names, and form one column on a phone", () => {
+  const name = "pg-orders-production-eu-west-1a";
+  const host = `${name}.db.example.internal`;
+  const state = pageState(
+    primaryView({ members: [fakeMember(1, "a"), fakeMember(2, name, { host }), fakeMember(3, "c")] }),
+    false,
+  );
+  const { boxWidth, isStacked } = layOut(state, 800);
+  assert(boxWidth > name.length * 10 && !isStacked);
+  assert.equal(addressText(state.members[1] ?? assert.fail(), boxWidth), `${name}.db.…:5432`);
+  assert.equal(new Set(layOut(state, 300).places.map(({ y }) => y)).size, 3);
 });
 
 test("the page names the mode that is in force", () => {

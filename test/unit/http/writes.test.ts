@@ -48,6 +48,17 @@ test("without a configured token every write is refused and says what to set", a
   assert.deepEqual(commands, []);
 });
 
+test("a change that arrives after its Start-Before is refused", async () => {
+  const { send, commands } = setup();
+  const pause = (deadline: number | string) => send("/pause", {}, { ...bearer, "Start-Before": String(deadline) });
+  const late = await pause(Date.now() - 1);
+  assert.equal(late.status, 412);
+  assert.match(late.text, /arrived too late, and nothing was changed/);
+  assert.equal((await pause("soon")).status, 400);
+  assert.deepEqual(commands, []);
+  assert.equal((await pause(Date.now() + 3_600_000)).status, 200);
+});
+
 test("an HTTP app without write handlers refuses writes", async () => {
   const app = createApp({ view: primaryView, onRequestError: assert.fail });
   assert.equal((await app.request("/pause", { method: "POST", headers: bearer })).status, 403);

@@ -107,6 +107,14 @@ test("a switchover is no failover, unless the primary fails first, or it needs a
     assert.match(shown({ ...scene, ...change }).first ?? "", /^No node accepts writes/, String(change.history));
 });
 
+test("the former primary knows from the history that it starts for a switchover", () => {
+  const history = ["handover", "release", "begin", "promote", "opened"];
+  const scene = { nodes: { c: { role: "stopped", state: "starting" } }, history } as const;
+  expectPlanned(scene, "a accepts writes, while c is restarting as a standby for a switchover.");
+  assert(shown({ ...scene, nowMs: 31_000 }).isFailure);
+  assert(shown({ ...scene, history: history.slice(2) }).isFailure);
+});
+
 test("a cluster that a major upgrade has stopped is planned work, until the operation fails", () => {
   const plan = {
     kind: "majorUpgrade",
