@@ -87,7 +87,7 @@ export class Topology {
     setTone(box.group, memberTone(member));
     const role = roleText(member);
     setText(box.role, role);
-    box.roleBox.setAttribute("width", String(role.length * 7 + 16));
+    box.roleBox.setAttribute("width", String(role.length * 7.6 + 16));
     setText(box.host, addressText(member, boxWidth));
     const leads = member.raftRole === "leader" ? "Raft leader" : member.raftRole;
     setText(box.state, `${member.maintenance ? "maintenance" : member.state} · ${leads}`);
