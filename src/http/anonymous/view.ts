@@ -128,9 +128,10 @@ const members = each<MemberView>({
   leaseRemainingMs: shown,
 });
 
-/** The waits for an election and for standbys name only nodes and positions. The others can quote a hook or an error. */
+/** The waits for an election, for an opening and for standbys name only nodes and positions. The others can quote a hook or an error. */
 function anonymousWait(text: string, { commitsWait }: Pick<CoreView, "commitsWait">): string {
-  return commitsWait || text.startsWith(noPrimaryYet) ? text : 'waiting; "pg_replica explain" says for what';
+  const isHarmless = commitsWait || text.startsWith(noPrimaryYet) || /^waiting for \S+ to accept writes/.test(text);
+  return isHarmless ? text : 'waiting; "pg_replica explain" says for what';
 }
 
 function anonymousLoss(_text: string, { node, transactions }: LossView): string {

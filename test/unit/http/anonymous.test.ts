@@ -159,6 +159,11 @@ test("an anonymous reader sees the cluster's state, but no login name, repositor
   }
 });
 
+test("an anonymous reader sees which standbys a new primary waits for", () => {
+  const waitingFor = "waiting for b to accept writes: its first commit has to reach c";
+  assert.equal(anonymousView(primaryView({ waitingFor })).waitingFor, waitingFor);
+});
+
 test("a reader with the HTTP token sees them", async () => {
   const text = await everything(true, { Authorization: `Bearer ${token}` });
   for (const secret of [requester, location, value, ...Object.values(events)])
