@@ -1,6 +1,7 @@
 /** `init --replication-user`: creates the role, or grants an existing role the privileges that it lacks. */
 
 import { describeError } from "../../control/errors.js";
+import { noStatementLogging } from "../../postgres/access/session-settings.js";
 import { withConnection } from "../../postgres/client/connection.js";
 import { databaseOf, findPassword, withParameters } from "../../postgres/client/conninfo.js";
 import { replicationRoleSql } from "../../postgres/client/replication-role.js";
@@ -37,6 +38,11 @@ export async function addReplicationRole(flags: NodeFlags, dsns: readonly string
   for (const dsn of flags.superuserDsn ? [flags.superuserDsn] : dsns) {
     try {
       await withConnection(dsn, options, async (client) => {
+        // One of the statements has the password's verifier.
+        await client.query(
+          "SELECT set_config(key, value, false) FROM json_each_text($1) JOIN pg_settings ON name = key WHERE setting <> value",
+          [JSON.stringify(noStatementLogging)],
+        );
         // Commit locally, because the server's synchronous standbys may be gone.
         await client.query(["BEGIN", "SET LOCAL synchronous_commit = local", ...statements, "COMMIT"].join("; "));
       });

@@ -8,6 +8,24 @@ export function roleOf(dsn: string): string {
   return parseConninfo(dsn).get("user") || userInfo().username;
 }
 
+/** Keeps a superuser's statements out of the log and the statistics. A server may lack some of these settings. */
+export const noStatementLogging: Readonly<Record<string, string>> = {
+  log_statement: "none",
+  log_duration: "off",
+  log_min_duration_statement: "-1",
+  log_min_duration_sample: "-1",
+  log_transaction_sample_rate: "0",
+  log_min_error_statement: "panic",
+  log_parameter_max_length_on_error: "0",
+  debug_print_raw_parse: "off",
+  debug_print_parse: "off",
+  debug_print_rewritten: "off",
+  debug_print_plan: "off",
+  "pgaudit.log": "none",
+  "auto_explain.log_min_duration": "-1",
+  "pg_stat_statements.track": "none",
+};
+
 /** These override server, role and database settings, none of which may change what the agent's statements mean. */
 export const sessionSettings: Readonly<Record<string, string>> = {
   search_path: "pg_catalog",
@@ -37,16 +55,7 @@ export const sessionSettings: Readonly<Record<string, string>> = {
   max_parallel_workers_per_gather: "0",
   // The statements are frequent, and some contain passwords.
   client_min_messages: "warning",
-  log_statement: "none",
-  log_duration: "off",
-  log_min_duration_statement: "-1",
-  log_min_duration_sample: "-1",
-  log_transaction_sample_rate: "0",
-  log_min_error_statement: "panic",
-  log_parameter_max_length_on_error: "0",
-  "pgaudit.log": "none",
-  "auto_explain.log_min_duration": "-1",
-  "pg_stat_statements.track": "none",
+  ...noStatementLogging,
 };
 
 /** Settings that older servers do not have. */

@@ -6,8 +6,11 @@ import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import * as fc from "fast-check";
+import type { NodeFlags } from "../../../src/cli/node/node-options.js";
+import { addReplicationRole } from "../../../src/cli/node/replication-role.js";
 import type { ServerAccess } from "../../../src/postgres/access/types.js";
 import { createWorkerAccess } from "../../../src/postgres/access/worker-access.js";
+import { scramVerifier } from "../../../src/postgres/client/scram.js";
 import { Configurator } from "../../../src/postgres/config/configure.js";
 import type { DisabledLine } from "../../../src/postgres/config/rejected-lines.js";
 import { titleOf } from "../../../src/postgres/os/processes.js";
@@ -120,6 +123,21 @@ test("parameters reach the SQL worker unchanged, whatever the database's setting
     { seed: 1 },
   );
   assert.equal((await sql.query("SELECT txid_current() FROM pg_authid LIMIT 1")).length, 1);
+});
+
+test("a password's verifier is not logged, whichever statements and plans the server logs", async (t) => {
+  const admin = await server.connect();
+  t.after(() => admin.query("ALTER DATABASE postgres RESET ALL"));
+  const { rows } = await admin.query("SELECT name FROM pg_settings WHERE name ~ '^debug_print_'");
+  for (const setting of ["log_statement = 'all'", ...rows.map(({ name }) => `${name} = on`)])
+    await admin.query(`ALTER DATABASE postgres SET ${setting}`);
+  const from = server.log().length;
+  await accessTo(t, server).sql.query(`CREATE ROLE secretive PASSWORD '${scramVerifier("pw")}'`);
+  const flags = { pgdata: server.pgdata, replicationUser: "secretive", superuserDsn: server.dsn };
+  await addReplicationRole({ ...flags, advertiseDsn: `${server.dsn} password=pw` } as NodeFlags, []);
+  await admin.query("DO $$ BEGIN RAISE LOG 'after the verifiers'; END $$");
+  await waitFor("the next log line", () => server.log().includes("after the verifiers"));
+  assert.doesNotMatch(server.log().slice(from), /SCRAM-SHA-256/);
 });
 
 test("a lock on every catalog blocks no observation or probe, and leaves nothing waiting", async () => {
