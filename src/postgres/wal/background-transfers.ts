@@ -2,7 +2,7 @@
  * pgBackRest's asynchronous archive-push and archive-get. They detach from the server, work through a list that they made at
  * their start, and leave their results in a spool, by file name alone.
  */
-import { existsSync, readdirSync, statSync } from "node:fs";
+import { globSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { removeTree } from "../../storage/deletion.js";
@@ -18,9 +18,9 @@ export function transferDirectory(pgdata: string): string {
   return join(pgdata, "pg_replica", "pgbackrest");
 }
 
-/** The processes that have an archive lock in `directory`, and their workers. */
+/** The processes that have an archive lock in `directory` or in one of its subdirectories, and their workers. */
 export function backgroundTransfers(directory: string): number[] {
-  const holders = (existsSync(directory) ? readdirSync(directory) : [])
+  const holders = globSync(["*.lock", "*/*.lock"], { cwd: directory })
     .filter((name) => /-archive(-\d+)?\.lock$/.test(name))
     .flatMap((name) => statSync(join(directory, name), { bigint: true, throwIfNoEntry: false }) ?? [])
     .flatMap(holdersOf);

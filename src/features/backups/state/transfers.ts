@@ -34,12 +34,11 @@ export function parallelRestoreOptions(options: Options, cores: number): string[
  * The options with which archive-get fetches ahead. The spool may share its volume with a server.
  * @param segments the most that replay can need. pgBackRest delivers none before it has ended its idle processes, at 0.1 s each.
  */
-export function prefetchOptions(options: Options, spool: string, freeBytes: number, segments: number): string[] {
+export function prefetchOptions(options: Options, freeBytes: number, segments: number): string[] {
   if (options["archive-async"] === "n") return ["--no-archive-async"];
   const queueMax = options["archive-get-queue-max"] ?? Math.floor(Math.min(2 ** 30, freeBytes / 8));
   return [
     "--archive-async",
-    `--spool-path=${spool}`,
     `--process-max=${Math.min(parallelFetches(options), Math.max(1, segments))}`,
     `--archive-get-queue-max=${queueMax}`,
     // An earlier answer that a segment is missing would end recovery.

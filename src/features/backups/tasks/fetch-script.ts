@@ -62,6 +62,10 @@ fi`;
  * Segments are fetched ahead. One that recovery reads again is fetched alone, because pgBackRest would first finish its
  * present batch, and then begin another. Recovery reads ahead of what it replays, so that need not be the last segment.
  * The file "fetched" therefore lists the last 16.
+ *
+ * Each timeline has a lock and a spool of its own. Before pgBackRest 2.59, a process that fetches ahead on the old timeline can
+ * take the lock from the one that was started for the new timeline, and the request then waits for a segment that nobody fetches.
+ * Whatever was fetched for another timeline is deleted.
  * @param timeline the one that recovery follows
  * @param segments the most that recovery can need
  */
@@ -73,9 +77,9 @@ export function installFetchScript(
   segments: number,
 ): string {
   const work = join(directory, workDirectory);
-  const options = [...commonArguments(repository), `--pg1-path=${directory}`, `--lock-path=${work}`];
+  const options = [...commonArguments(repository), `--pg1-path=${directory}`];
   const freeBytes = availableBytes(statfsSync(directory));
-  const ahead = prefetchOptions(optionsOf(repository), work, freeBytes, segments).map(quote).join(" ");
+  const ahead = prefetchOptions(optionsOf(repository), freeBytes, segments).map(quote).join(" ");
   const program = [join(programDirectory(), "pgbackrest"), ...options].map(quote).join(" ");
   const waldump = `${quote(join(bindir, "pg_waldump"))} -r Tablespace`;
   const script = `work=${quote(work)}
@@ -85,13 +89,15 @@ case $1 in *.history) ;; *) echo "${fetchingPrefix}$1" >&2 ;; esac
 missing=$work/missing.\${1#????????}
 case $1 in *.history) ;; *) if [ -e "$missing" ] && { [ -e "$work/ended" ] || [ "$(cat "$missing")" != "$1" ]; }; then exit 1; fi ;; esac
 if [ -e "$file.redirected" ]; then cp "$file.redirected" "$file" || exit 255; else
-  get() { ${program} --log-level-console=off --log-level-stderr=error "$@"; }
+  spool=$work/timeline.\${1%"\${1#????????}"}
+  get() { ${program} --lock-path="$spool" --log-level-console=off --log-level-stderr=error "$@"; }
   fetched=; [ ! -e "$work/fetched" ] || read -r fetched <"$work/fetched"
   if [ -e "$missing" ] || [ "\${fetched#*"\${1#????????}"}" != "$fetched" ]; then get --no-archive-async archive-get "$1" "$file"
-  else get ${ahead} archive-get "$1" "$file"; fi
+  else get --spool-path="$spool" ${ahead} archive-get "$1" "$file"; fi
   case $? in 0) ;; 1) echo "$1" >"$missing" || exit 255; exit 1 ;; *) exit 255 ;; esac
   rm -f "$missing"
   case $1 in *.history) mv "$file" "$2" || exit 255; exit ;; esac
+  for other in "$work"/timeline.*; do [ "$other" = "$spool" ] || rm -f "$other"/archive/*/in/*; done
   printf '%.272s\\n' "\${1#????????} $fetched" >"$work/fetched" || exit 255
   records=$(${waldump} "$file" 2>/dev/null)
   if [ $? -gt 1 ]; then echo "ERROR: could not run pg_waldump" >&2; exit 255; fi

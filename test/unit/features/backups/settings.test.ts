@@ -261,7 +261,7 @@ test("only object stores are archived to asynchronously by default, and the oper
 
 test("WAL is fetched ahead into an eighth of the free space at most, unless the operator's options differ", () => {
   const chosen = (options: Record<string, string>, freeBytes: number) =>
-    prefetchOptions(options, "/work", freeBytes, Number.POSITIVE_INFINITY).join(" ");
+    prefetchOptions(options, freeBytes, Number.POSITIVE_INFINITY).join(" ");
   assert.match(chosen({}, 2 ** 40), /--process-max=8 --archive-get-queue-max=1073741824 /);
   assert.match(chosen({ "repo1-type": "sftp" }, 8e8), /--process-max=3 --archive-get-queue-max=100000000 /);
   assert.match(
@@ -280,6 +280,6 @@ test("a restore copies one file for each core at a time and four at most, unless
 
 test("no more processes fetch WAL than there are segments to replay", () => {
   const processes = (segments: number) =>
-    prefetchOptions({}, "/work", 2 ** 40, segments).find((option) => option.startsWith("--process-max="));
+    prefetchOptions({}, 2 ** 40, segments).find((option) => option.startsWith("--process-max="));
   assert.deepEqual([0, 3, 100].map(processes), ["--process-max=1", "--process-max=3", "--process-max=8"]);
 });
