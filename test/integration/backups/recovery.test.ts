@@ -37,7 +37,6 @@ import { type RestoredCopy, recoverCopy } from "../../../src/features/backups/ta
 import { restoreFiles } from "../../../src/features/backups/tasks/restore.js";
 import { verifyBackup } from "../../../src/features/backups/tasks/verify.js";
 import { runRestoreInto } from "../../../src/features/restore/cli/into.js";
-import { type StageOptions, stageBackup } from "../../../src/features/restore/tasks/stage.js";
 import { runPgUpgrade } from "../../../src/features/upgrade/tasks/pg-upgrade.js";
 import { createCluster, tryStart } from "../../../src/features/upgrade/tasks/scratch-cluster.js";
 import { runStatements } from "../../../src/features/upgrade/tasks/single-user.js";
@@ -159,17 +158,24 @@ test("a target outside the archive is refused", async () => {
   await assert.rejects(plan("2020-01-01 00:00+00"), /the oldest backup ended at/);
   await assert.rejects(plan("FF/0"), /the archive ends at/);
   await assert.rejects(plan("no such point"), /it is not in the WAL/);
-  await assert.rejects(restore(new Date().toISOString(), rowsOf), /no commit after that time/);
 });
 
-test("the end of the listed range is restored although no commit follows it", async () => {
+test("a time after the last archived commit is refused with that commit's time, and the hint restores all", async () => {
   await server.query("SELECT pg_create_restore_point('not a commit')");
   const last = await server.value("SELECT pg_walfile_name(pg_switch_wal())");
   await server.waitForTrue(`last_archived_wal >= '${last}' FROM pg_stat_archiver`);
-  const [range] = listContents(await readContents(repository)).recoverable;
-  const planned = await plan(range?.until);
+  await assert.rejects(restore(new Date().toISOString(), rowsOf), {
+    message: /no commit after that time, so earlier ones may be missing too; its last commit was at \d{4}-/,
+    hint: /--to latest --timeline 1\./,
+  });
+  assert.deepEqual(await restore("latest", rowsOf, 1), [1, 2, 3]);
+});
+
+test("a WAL position that no record follows is restored, and not passed if more is archived meanwhile", async () => {
+  const latest = await plan("latest");
+  const planned = { ...latest, stop: { kind: "lsn", lsn: latest.archivedToLsn } } as const;
   await restoreFiles(repository, planned, { directory, tablespaces });
-  // Replay starts again without a target, and WAL that is archived in between must not take the copy past the time.
+  // Replay starts again without a target, and WAL that is archived in between must not take the copy past the position.
   let hasArchived = false;
   const onProgress = () => {
     if (hasArchived || !existsSync(join(directory, workDirectory, "ended"))) return;
@@ -194,10 +200,6 @@ test("the end of the listed range is restored although no commit follows it", as
     onProgress,
   });
   try {
-    assert.match(
-      await warningsOf(copy),
-      /^the restore ended at \S+, before .*, because the archive has no later commit/,
-    );
     assert.ok(hasArchived);
     assert.deepEqual(await copy.query("SELECT FROM pg_class WHERE relname = 'afterwards'", [], "postgres"), []);
     assert.deepEqual(await rowsOf(copy), [1, 2, 3]);
@@ -387,7 +389,7 @@ test("a missing segment that the backup needs is named", async (t) => {
   await assert.rejects(recovery, new RegExp(`WAL segment ${name} is missing or damaged`));
 });
 
-test("a restore warns if it ends at damaged WAL in the last segment, and no later time is listed", async (t) => {
+test("a restore ends at damaged WAL only if that is its target, and no later time is listed", async () => {
   await server.query("SELECT pg_logical_emit_message(true, 'test', 'to be overwritten')");
   const path = join("pg_wal", String(await server.value("SELECT pg_walfile_name(pg_current_wal_lsn())")));
   // The server would write the last page again.
@@ -395,25 +397,10 @@ test("a restore warns if it ends at damaged WAL in the last segment, and no late
   damage(path, readFileSync(join(server.pgdata, path)).indexOf("to be overwritten"));
   await insert(7);
   await archiveNow(server.dsn);
-  const lsn = await restore("latest", async (copy) => {
-    assert.match(await warningsOf(copy), /before the end of the archive, because the WAL after that is damaged/);
-    assert.deepEqual(await rowsOf(copy), [1, 4, 5, 6]);
-    return copy.reached.lsn;
-  });
-  // A cluster is not replaced with less than its operator was promised.
-  const pgdata = join(root, "node");
-  mkdirSync(pgdata);
-  const staging = {
-    pgdata,
-    stateDir: pgdata,
-    bindir,
-    signal: t.signal,
-    keepsAllCommits: true,
-    progress: () => undefined,
-  };
-  await assert.rejects(stageBackup(repository, await plan("latest"), staging as unknown as StageOptions), {
-    message: new RegExp(`the archived WAL after ${lsn} is damaged`),
-  });
+  const refusal = await restore("latest", rowsOf).catch((error) => `${error.message} ${error.hint}`);
+  const [, lsn = ""] = /WAL after (\S+) is damaged .* --to \1 --timeline 4\./.exec(String(refusal)) ?? [];
+  assert.ok(lsn, String(refusal));
+  assert.deepEqual(await restore(lsn, rowsOf, 4), [1, 4, 5, 6]);
   await recordDamage(repository, { timeline: 4, lsn });
   const { recoverable, warnings } = listContents(await readContents(repository));
   assert.ok(recoverable.every(({ timeline }) => timeline !== 4));

@@ -107,6 +107,7 @@ export const messages: Readonly<Record<string, readonly Known[]>> = {
     "database system shutdown was",
     "database system was",
     { text: "invalid magic number 0000", as: "invalid magic number %04X " },
+    "last completed transaction was at log time",
     "lock file",
     { text: "not registered", as: "resource manager with ID %d not registered", since: 15 },
     "recovery ended before configured recovery target",

@@ -53,8 +53,12 @@ export async function runList(flags: TargetFlags & RepositoryFlags, terminal: Te
         ? printable(`there are no backups in ${location}`)
         : prettyTable(printable(`Backups in ${location}`), { columns, rows }, (_row, text) => text),
       ...recoverable.map(
-        ({ timeline, from, until }) => `Timeline ${timeline} can be restored from ${from} to ${until}.`,
+        ({ timeline, from, until }) =>
+          `Timeline ${timeline} can be restored from ${from} to its last commit before ${until}.`,
       ),
+      ...(recoverable.length === 0
+        ? []
+        : ['To restore up to the last commit, use the target "latest" instead of a time.']),
       ...status.map(printable),
     ].join("\n");
   terminal.print(formatted(format, { location, ...listing }, [columns.map(({ key }) => key), backups], pretty));

@@ -11,33 +11,16 @@ import {
   reaches,
   reachOf,
   segmentAt,
-  timelineOfSegment,
 } from "./contents.js";
-import type { RestorePlan } from "./plan.js";
 import type { BackupKind, Range } from "./record.js";
 import { formatTime } from "./time.js";
 
-/** The period in which every moment can be restored. The end is when the last segment was archived. */
+/** The period that can be restored. The end is when the last segment was archived, so the last commit is earlier. */
 export function rangeOf(history: History): Range | null {
   const oldest = oldestRecoverable(history);
   if (oldest === undefined) return null;
   const fromMs = oldest.stoppedAtMs;
   return { fromMs, untilMs: Math.max(fromMs, reachOf(history, oldest).archivedAtMs ?? 0) };
-}
-
-/** True if `backup list` offered this time or a later one when the plan was made, and the archive has no gap after the backup. */
-export function isOffered(
-  { branches }: RepositoryContents,
-  history: History,
-  { backup, archivedToLsn }: RestorePlan,
-  atMs: number,
-): boolean {
-  const last = segmentAt(history, archivedToLsn) - 1;
-  const archivedAtMs = history.database.segments.archivedAt(timelineOfSegment(history, last), last);
-  const { segment, hasLaterWal, isGap } = reachOf(history, backup);
-  if (archivedAtMs === undefined || isGap || (hasLaterWal && segment === last + 1)) return false;
-  const branch = branches.findLast(({ timeline }) => timeline === history.timeline);
-  return atMs <= Math.max(archivedAtMs, backup.stoppedAtMs, nextSecond(branch?.startedAtMs ?? 0));
 }
 
 const nextSecond = (atMs: number) => Math.ceil(atMs / 1000) * 1000;

@@ -15,11 +15,9 @@ import type { Settings } from "../../../postgres/server/isolation.js";
 import type { Bytes } from "../../../postgres/server/tools.js";
 import type { Repository } from "../adapters/config-file.js";
 import { BackupError } from "../state/errors.js";
-import { describeDamage, describeDoubt, isOffered } from "../state/listing.js";
+import { describeDamage, describeDoubt } from "../state/listing.js";
 import { type RestorePlan, unreachable } from "../state/plan.js";
-import { describeTarget } from "../state/target.js";
 import { type BackupObjects, objectsIn } from "./backup-set.js";
-import { readContents } from "./contents.js";
 import {
   changedSettingsLine,
   fetchingPrefix,
@@ -83,6 +81,8 @@ export class Replay {
   #hasOwnLibrary = true;
   /** The last segment that replay has asked for. */
   #segment = "";
+  /** The time of the last replayed commit, as the server has logged it. */
+  #lastCommitAt: string | undefined;
   #isRedoDone = false;
   #hasOtherSettings = false;
   #held: string | null = null;
@@ -109,12 +109,12 @@ export class Replay {
         signal?.throwIfAborted();
         if (hasOpened) {
           const reached = await positionOf(server);
+          await this.#requireEnd(reached.lsn);
           await requireNoPartialDrop(server, this.#plan, { directory, bindir, lsn: reached.lsn });
           const warnings = [
             ...(hasBadPages ? [`${describeDamage(this.#plan.backup.label)}, and so may the restored database`] : []),
             ...(doubt === undefined ? [] : [describeDoubt(this.#plan.backup.label, doubt)]),
             ...(this.#hasOwnLibrary ? [] : [describeMissingLibrary(this.#plan)]),
-            ...(await this.#checkEnd(reached)),
           ];
           return { server, reached: { ...reached, warnings } };
         }
@@ -150,7 +150,7 @@ export class Replay {
       recovery_target_action: "promote",
       // A number needs a history file, which the backup's own timeline may lack.
       recovery_target_timeline: timeline === backup.timeline ? "current" : String(timeline),
-      ...(stop.kind === "time" && !this.#replaysAll && { recovery_target_time: stop.time }),
+      ...(stop.kind === "time" && { recovery_target_time: stop.time }),
       ...(stop.kind === "lsn" &&
         !this.#replaysAll && { recovery_target_lsn: stop.lsn, recovery_target_inclusive: "off" }),
     };
@@ -168,6 +168,7 @@ export class Replay {
 
   #noteLine(line: string): void {
     if (/^LOG: +redo done at/.test(line)) this.#isRedoDone = true;
+    this.#lastCommitAt = /^LOG: +last completed transaction was at log time (.+)/.exec(line)?.[1] ?? this.#lastCommitAt;
     if (line === changedSettingsLine) this.#hasOtherSettings = true;
     if (line.startsWith(heldPrefix)) this.#held = line.slice(heldPrefix.length);
     // After replay, the server fetches the last valid record again.
@@ -189,25 +190,18 @@ export class Replay {
     this.#options.onProgress?.({ doneBytes, totalBytes });
   }
 
-  /**
-   * Returns a warning if replay has ended before the target. Without a target, recovery also ends at a damaged record.
-   * @throws BackupError if more than the last segment is left
-   */
-  async #checkEnd({ lsn, lastCommitAt }: Position): Promise<string[]> {
-    if (!this.#replaysAll) return [];
-    const { directory, onDamage } = this.#options;
-    const { stop, archivedToLsn } = this.#plan;
-    const leftBytes = lsnDifference(archivedToLsn, lsn);
+  /** Without a target, PostgreSQL takes a damaged record or a missing segment for the end of the WAL. @throws BackupError */
+  async #requireEnd(lsn: Lsn): Promise<void> {
+    const { stop, timeline, archivedToLsn } = this.#plan;
+    const end = stop.kind === "lsn" ? stop.lsn : archivedToLsn;
+    if (!this.#replaysAll || lsnDifference(end, lsn) <= 0) return;
     // Archived segments are complete, so replay of valid WAL ends only at one that is missing.
-    const isDamaged = leftBytes > 0 && !wasMissing(directory, this.#segment);
-    if (isDamaged) await onDamage?.(lsn);
-    if (leftBytes > this.#segmentBytes)
-      throw unreachable(stop, `replay stopped at ${lsn}, but the archive ends at ${archivedToLsn}`, damagedHint);
-    const ended = `the restore ended at ${lsn}, before ${describeTarget(stop)}`;
-    const last = lastCommitAt === null ? "" : `; its last commit was at ${lastCommitAt}`;
-    if (isDamaged) return [`${ended}, because the WAL after that is damaged${last}`];
-    if (stop.kind !== "time") return [];
-    return [`${ended}, because the archive has no later commit${last}. Any commit that was not archived is missing`];
+    const isDamaged = !wasMissing(this.#options.directory, this.#segment);
+    // The last record may continue in a segment beyond the end.
+    if (!isDamaged && this.#startOfSegment() >= parseLsn(end)) return;
+    if (isDamaged) await this.#options.onDamage?.(lsn);
+    const hint = `To give up every commit after that position, restore with --to ${lsn} --timeline ${timeline}.`;
+    throw unreachable(stop, `the archived WAL after ${lsn} is ${isDamaged ? "damaged" : "missing"}`, hint);
   }
 
   /** Returns true if another start can get further. */
@@ -221,7 +215,7 @@ export class Replay {
       if (locations.size > 0) renameSync(path, `${path}.redirected`);
       return locations.size > 0;
     }
-    if (!this.#replaysAll && targetNotReached.test(server.problem) && (await this.#isOfferedTarget())) {
+    if (!this.#replaysAll && targetNotReached.test(server.problem) && this.#mayEndAtTarget()) {
       // A server cannot be promoted before its target, so this start has none. It must not see commits that are archived later.
       ignoreLaterWal(directory);
       this.#replaysAll = true;
@@ -237,22 +231,11 @@ export class Replay {
     return true;
   }
 
-  /**
-   * PostgreSQL recognizes a target only by a later record. So it cannot reach the beginning of a gap, or the last part of a
-   * range in `backup list`.
-   */
-  async #isOfferedTarget(): Promise<boolean> {
-    const { stop, timeline, archivedToLsn } = this.#plan;
-    if (stop.kind === "lsn") return lsnDifference(archivedToLsn, stop.lsn) === 0 && this.#hasReached(stop.lsn);
-    if (stop.kind !== "time") return false;
-    const contents = await readContents(this.#repository, { signal: this.#options.signal });
-    const history = await contents.historyOf(timeline);
-    return history !== undefined && contents.listings.ask(() => isOffered(contents, history, this.#plan, stop.atMs));
-  }
-
-  /** True if replay has asked for the segment at `lsn`, and so has not ended at a damaged record before it. */
-  #hasReached(lsn: Lsn): boolean {
-    return this.#segment !== "" && this.#startOfSegment() === parseLsn(lsn);
+  /** PostgreSQL recognizes a WAL position only by a later record, so it cannot reach one at which a gap or damage begins. */
+  #mayEndAtTarget(): boolean {
+    const { stop } = this.#plan;
+    if (stop.kind !== "lsn" || this.#segment === "") return false;
+    return this.#startOfSegment() + this.#segmentBytes >= parseLsn(stop.lsn);
   }
 
   #failure({ problem }: PrivateServer): BackupError {
@@ -268,13 +251,19 @@ export class Replay {
         ),
       );
     }
-    const cause = stop.kind === "time" ? "the archive has no commit after that time" : "the archive ends before it";
-    const hint = `Choose an earlier target, or "latest" with --timeline ${this.#plan.timeline}.`;
-    return unreachable(stop, cause, hint);
+    const latest = `--to latest --timeline ${this.#plan.timeline}`;
+    const hint = `Choose an earlier target. To restore all that the archive has, and give up any commit that it lacks, use ${latest}.`;
+    if (stop.kind !== "time") return unreachable(stop, "the archive ends before it", hint);
+    const last = this.#lastCommitAt === undefined ? "" : `; its last commit was at ${this.#lastCommitAt}`;
+    return unreachable(
+      stop,
+      `the archive has no commit after that time, so earlier ones may be missing too${last}`,
+      hint,
+    );
   }
 }
 
-export const damagedHint = "Choose a target before that position, and take a new backup if the cluster is running.";
+const damagedHint = "Choose a target before that position, and take a new backup if the cluster is running.";
 
 function describeMissingLibrary({ major }: RestorePlan): string {
   return `pg_replica is not installed for PostgreSQL ${major}, so replay could not remove files that a crash may have left in the backup`;

@@ -21,10 +21,9 @@ import { updateLifecycle } from "../../../storage/lifecycle-file.js";
 import { entriesSync } from "../../../storage/walk.js";
 import type { Repository } from "../../backups/adapters/config-file.js";
 import { BackupError } from "../../backups/state/errors.js";
-import { type RestorePlan, unreachable } from "../../backups/state/plan.js";
+import type { RestorePlan } from "../../backups/state/plan.js";
 import { objectsIn } from "../../backups/tasks/backup-set.js";
 import { recoverCopy, type Tablespace } from "../../backups/tasks/recovery.js";
-import { damagedHint } from "../../backups/tasks/replay.js";
 import { restoreFiles } from "../../backups/tasks/restore.js";
 import { type Fitting, fitToCluster } from "./roles.js";
 import { disableSubscriptions } from "./subscriptions.js";
@@ -96,11 +95,6 @@ async function stageInto(
     tablespaces: looseSpaces(pgdata),
     settings: { wal_keep_size: keptWal },
     onProgress: showing("replaying WAL"),
-    async onDamage(lsn) {
-      // Stopping here would discard more than was announced, unless the target was whatever the archive still has.
-      if (!options.keepsAllCommits && plan.stop.kind === "latest") return;
-      throw unreachable(plan.stop, `the archived WAL after ${lsn} is damaged`, damagedHint);
-    },
   });
   let promoted: Omit<Restored, "endLsn" | "lastCommitAt">;
   try {
