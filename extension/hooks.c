@@ -70,6 +70,7 @@ object_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, 
 		previous_object_access(access, class_id, object_id, sub_id, arg);
 	if (access == OAT_FUNCTION_EXECUTE)
 	{
+		pg_replica_note_function(object_id);
 		pg_replica_fence_function(object_id);
 		pg_replica_watch_decoding(object_id);
 	}

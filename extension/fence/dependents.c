@@ -23,8 +23,10 @@
 
 #include "access/transam.h"
 #include "access/xact.h"
+#include "catalog/pg_class.h"
 #include "libpq/libpq-be.h"
 #include "miscadmin.h"
+#include "nodes/parsenodes.h"
 #include "pgstat.h"
 #include "port/atomics.h"
 #include "storage/ipc.h"
@@ -32,6 +34,7 @@
 #include "storage/proc.h"
 #include "storage/shmem.h"
 #include "utils/acl.h"
+#include "utils/lsyscache.h"
 
 #include "base/common.h"
 #include "base/lease.h"
@@ -65,6 +68,12 @@ static DependentsShared *shared = NULL;
 
 static Dependence dependence = DEPENDENCE_EXEMPT;
 
+/*
+ * True for a member of pg_monitor that has so far read only catalogs and statistics. Its dependence is tracked, but has no effect.
+ * A monitoring tool thus keeps working during a lapse, while an application with the same role gets no outdated row.
+ */
+static bool is_monitoring = false;
+
 /* The count of sweeps and the token's version when this session became a dependent. */
 static uint32 sweeps_at_start = 0;
 static uint64 token_at_start = 0;
@@ -94,6 +103,12 @@ pg_replica_dependents_attach(void)
 
 /* ---- which sessions depend on the lease ---- */
 
+static bool
+is_dependent(void)
+{
+	return dependence == DEPENDENCE_ON_LEASE && !is_monitoring;
+}
+
 static void
 set_dependence(Dependence value)
 {
@@ -101,7 +116,7 @@ set_dependence(Dependence value)
 
 	dependence = value;
 	if (index < MaxConnections)
-		(void) pg_atomic_exchange_u32(&shared->pids[index], value == DEPENDENCE_ON_LEASE ? MyProcPid : 0);
+		(void) pg_atomic_exchange_u32(&shared->pids[index], is_dependent() ? MyProcPid : 0);
 }
 
 /* Makes this session a dependent if the server reports that it is writable, as it still does during a lapse. Never throws. */
@@ -139,7 +154,6 @@ static bool
 is_exempt(void)
 {
 	const char *name = MyProcPort->application_name != NULL ? MyProcPort->application_name : "";
-	Oid			role = GetSessionUserId();
 
 	/*
 	 * Exempt our own sessions, on which the renewal may depend, and pg_dump. A dump reads one snapshot, and ending it
@@ -148,10 +162,16 @@ is_exempt(void)
 	if (strncmp(name, "pg_replica", strlen("pg_replica")) == 0 || strcmp(name, "pg_dump") == 0)
 		return true;
 	/* Exempt a superuser only on a Unix socket or in psql, because many applications log in as one. */
-	if (superuser_arg(role))
-		return MyProcPort->laddr.addr.ss_family == AF_UNIX || strcmp(name, "psql") == 0;
-	/* Membership alone is not enough. From version 16 on, whoever creates a role is its member, without any of its rights. */
-	return has_privs_of_role(role, get_role_oid("pg_monitor", false));
+	return superuser_arg(GetSessionUserId()) && (MyProcPort->laddr.addr.ss_family == AF_UNIX || strcmp(name, "psql") == 0);
+}
+
+/* Membership alone is not enough. From version 16 on, whoever creates a role is its member, without any of its rights. */
+static bool
+has_monitoring_role(void)
+{
+	Oid			role = GetSessionUserId();
+
+	return !superuser_arg(role) && has_privs_of_role(role, get_role_oid("pg_monitor", false));
 }
 
 /*
@@ -168,6 +188,51 @@ pg_replica_finish_login(void)
 	has_logged_in = true;
 	if (is_exempt())
 		set_dependence(DEPENDENCE_EXEMPT);
+	else if (has_monitoring_role())
+	{
+		is_monitoring = true;
+		set_dependence(dependence);
+	}
+}
+
+/* Treats this session as an application's, as if from its login. A sweep that has spared it ends it at its next answer. */
+void
+pg_replica_end_monitoring(void)
+{
+	if (likely(!is_monitoring))
+		return;
+	is_monitoring = false;
+	set_dependence(dependence);
+}
+
+/* Called with a statement's range table, before the check of its start. A view's tables are in that list too. */
+void
+pg_replica_note_relations(const List *range_table)
+{
+	ListCell   *cell;
+
+	if (likely(!is_monitoring))
+		return;
+	foreach(cell, range_table)
+	{
+		const RangeTblEntry *entry = lfirst(cell);
+
+		if (entry->rtekind == RTE_RELATION && entry->relid >= FirstNormalObjectId && entry->relkind != RELKIND_VIEW)
+			pg_replica_end_monitoring();
+	}
+}
+
+/* Called before a function runs. A session that elects a leader with an advisory lock may never read a table. */
+void
+pg_replica_note_function(Oid function)
+{
+	const char *name;
+
+	if (likely(!is_monitoring) || function >= FirstNormalObjectId)
+		return;
+	name = get_func_name(function);
+	if (name != NULL && strstr(name, "_advisory_") != NULL && strstr(name, "_unlock") == NULL)
+		pg_replica_end_monitoring();
 }
 
 /* ---- when a dependent may read ---- */
@@ -176,13 +241,13 @@ pg_replica_finish_login(void)
 bool
 pg_replica_session_was_ended(void)
 {
-	return dependence == DEPENDENCE_ON_LEASE && pg_atomic_read_u32(&shared->sweeps) != sweeps_at_start;
+	return is_dependent() && pg_atomic_read_u32(&shared->sweeps) != sweeps_at_start;
 }
 
 bool
 pg_replica_reads_need_lease(void)
 {
-	return dependence == DEPENDENCE_ON_LEASE && pg_replica_in_quorum_mode();
+	return is_dependent() && pg_replica_in_quorum_mode();
 }
 
 /* Announces that this process's commit may become visible unconfirmed. Safe in a signal handler. */
@@ -316,9 +381,9 @@ pg_replica_sweep(TransactionId horizon)
 	{
 		volatile PGPROC *proc = &ProcGlobal->allProcs[i];
 		pid_t		pid = proc->pid;
-		bool		is_dependent = i < MaxConnections && pg_atomic_read_u32(&shared->pids[i]) == pid;
+		bool		is_listed = i < MaxConnections && pg_atomic_read_u32(&shared->pids[i]) == pid;
 
-		if (pid <= 0 || pid == MyProcPid || !(is_dependent || has_written_before(proc, horizon)))
+		if (pid <= 0 || pid == MyProcPid || !(is_listed || has_written_before(proc, horizon)))
 			continue;
 		if (kill(pid, SIGTERM) == 0)
 			count++;

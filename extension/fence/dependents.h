@@ -6,6 +6,7 @@
 #define PG_REPLICA_DEPENDENTS_H
 
 #include "access/xlogdefs.h"
+#include "nodes/pg_list.h"
 
 #include "fence/fence_state.h"
 
@@ -17,6 +18,9 @@ extern void pg_replica_dependents_attach(void);
 /* For a client's backend. */
 extern void pg_replica_begin_login(void);
 extern void pg_replica_finish_login(void);
+extern void pg_replica_end_monitoring(void);
+extern void pg_replica_note_relations(const List *range_table);
+extern void pg_replica_note_function(Oid function);
 extern void pg_replica_update_dependence(void);
 extern bool pg_replica_session_was_ended(void);
 extern bool pg_replica_reads_need_lease(void);

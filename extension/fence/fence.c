@@ -370,6 +370,7 @@ executor_start(QueryDesc *query, int eflags)
 	bool		is_fenced_write = state != FENCE_CLEAR && writes && persistence_of_targets(statement, NULL) != RELPERSISTENCE_TEMP;
 	bool		needs_writable = is_fenced_write || (!changes_rows(query) && statement->rowMarks != NIL);
 
+	pg_replica_note_relations(statement->rtable);
 	state = admit_statement(admit_read(state, needs_writable), needs_writable);
 	if (state != FENCE_CLEAR)
 	{
@@ -525,6 +526,9 @@ check_utility(const Node *statement)
 	if (IsAbortedTransactionBlockState())
 		return;
 	pg_replica_guard_marker(statement);
+	/* These deliver an application's data without the executor. */
+	if (IsA(statement, ListenStmt) || (IsA(statement, CopyStmt) && ((const CopyStmt *) statement)->relation != NULL))
+		pg_replica_end_monitoring();
 	state = check_statement();
 	/* This covers the remote writes that no statement shows, such as those of a remote view that is only read. */
 	if (IsA(statement, TransactionStmt) && ((const TransactionStmt *) statement)->kind == TRANS_STMT_COMMIT &&

@@ -116,7 +116,8 @@ describe("sessions that depend on the lease", () => {
     operator = await server.connect();
     await operator.query(`CREATE ROLE app LOGIN; CREATE ROLE exporter LOGIN IN ROLE pg_monitor;
       CREATE ROLE creator LOGIN NOINHERIT IN ROLE exporter;
-      CREATE TABLE t (way text); GRANT ALL ON t TO app; ${insert("first")}`);
+      CREATE TABLE t (way text); GRANT ALL ON t TO app, exporter; CREATE VIEW v AS TABLE t; GRANT ALL ON v TO exporter;
+      ${insert("first")}`);
   });
   beforeEach(async () => {
     await expire();
@@ -154,6 +155,31 @@ describe("sessions that depend on the lease", () => {
         const client = await application();
         await expire();
         await assert.rejects(client.query(insert("fenced")), { code: "25006" });
+      });
+
+      it("a member of pg_monitor is exempt only until it uses an application's data", async () => {
+        const uses = ["TABLE t", "TABLE v", "COPY t TO STDOUT", "SELECT pg_try_advisory_lock(3)", "LISTEN news"];
+        const connect = () => RawClient.connect(server, "exporter");
+        const early = await Promise.all(uses.map(connect));
+        const late = await Promise.all(uses.map(connect));
+        const tool = await server.connect({ user: "exporter" });
+        const monitor = () => tool.query("SELECT FROM pg_stat_activity, pg_stat_user_tables, pg_locks");
+        for (const [at, client] of early.entries()) {
+          client.query(uses[at] ?? "");
+          assert.equal(await client.outcome(), "done");
+        }
+        await monitor();
+        await lapse();
+        await monitor();
+        await fenceAndSweep();
+        for (const client of early) await client.waitForClose();
+        for (const [at, client] of late.entries()) {
+          client.query(uses[at] ?? "");
+          await client.waitForClose();
+          assert.doesNotMatch(client.received, /[CDd]/);
+        }
+        await monitor();
+        assert.notEqual((await (await server.connect({ user: "exporter" })).query("TABLE t")).rowCount, 0);
       });
 
       it("the exempt sessions read during a lapse and outlast the sweep", async () => {
