@@ -18,7 +18,6 @@ import { ping } from "../../../src/features/proxy/cli/nodes/ping.js";
 import { findProgram } from "../../../src/features/proxy/cli/processes/programs.js";
 import { checkProxyHost } from "../../../src/features/proxy/cli/setup/doctor.js";
 import { poolerKeyDigest } from "../../../src/features/proxy/http/routes.js";
-import { leaveForStandbyMs } from "../../../src/features/proxy/state/keeping-up.js";
 import { poolerKeyId } from "../../../src/features/proxy/state/keys.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
@@ -325,22 +324,23 @@ scenario("the read address falls back to the primary while no standby keeps up",
   await reader.end();
 });
 
-scenario("sessions leave a standby that has fallen behind, but not during a long transaction", async (cluster) => {
+scenario("sessions leave a standby that has fallen behind, each after its own long transaction", async (cluster) => {
   const { primary } = await standing(cluster);
   const standbys = names(cluster).filter((name) => name !== primary);
   const [idle, dump] = [await session(proxy.readPort), await session(proxy.readPort)];
   const { port } = (await dump.query("SELECT inet_server_port() AS port")).rows[0];
   const slow = cluster.nodes.find((node) => node.port === port)?.name ?? assert.fail();
   await dump.query("BEGIN");
+  const idleEnded = once(idle, "error");
   await ask(cluster, slow, "SELECT pg_wal_replay_pause()");
   await ask(cluster, primary, "INSERT INTO notes DEFAULT VALUES");
   await waitForReads(
     cluster,
     standbys.filter((name) => name !== slow),
   );
-  await dump.query("SELECT pg_sleep($1)", [leaveForStandbyMs / 1000 + 3]);
-  await idle.query("SELECT");
-  const ended = once(idle, "error");
+  await idleEnded;
+  await dump.query("SELECT");
+  const ended = once(dump, "error");
   await dump.query("COMMIT");
   await ended;
   await withClient(proxy.through(proxy.readPort), async (client) =>

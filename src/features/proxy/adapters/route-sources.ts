@@ -29,10 +29,12 @@ const usersSql = `WITH RECURSIVE tree (entry, role) AS (
 
 const md5Sql = "SELECT 1 FROM pg_authid WHERE rolcanlogin AND starts_with(rolpassword, 'md5') LIMIT 1";
 
-const clientsSql = `SELECT host(a.client_addr) AS address,
-    bool_or(r.pid IS NOT NULL OR a.xact_start < now() - interval '${longTransactionMs} ms') AS busy
-  FROM pg_stat_activity a LEFT JOIN pg_stat_replication r ON r.pid = a.pid AND r.state = 'backup'
-  WHERE a.client_addr IS NOT NULL GROUP BY 1 ORDER BY 1`;
+const sessionsSql = `SELECT host(a.client_addr) AS address, a.client_port AS port, r.pid IS NOT NULL AS "isSender",
+    r.state = 'backup' OR a.xact_start < now() - interval '${longTransactionMs} ms' AS "isBusy"
+  FROM pg_stat_activity a LEFT JOIN pg_stat_replication r ON r.pid = a.pid
+  WHERE a.client_addr IS NOT NULL ORDER BY 1, 2`;
+
+type SessionRow = { address: string; port: number; isSender: boolean; isBusy: boolean | null };
 
 const fileVersionSql = `SELECT concat_ws(' ', size, modification, change) AS version
   FROM pg_stat_file(current_setting('hba_file'), true)`;
@@ -70,11 +72,16 @@ export class RouteSources {
   }
 
   async clients(): Promise<StandbyClients> {
-    const rows = await this.#inspect<{ address: string; busy: boolean | null }>(clientsSql);
-    return {
-      busy: rows.flatMap(({ address, busy }) => (busy ? address : [])),
-      others: rows.flatMap(({ address, busy }) => (busy ? [] : address)),
+    const rows = await this.#inspect<SessionRow>(sessionsSql);
+    const busy = new Set(rows.flatMap(({ address, isBusy }) => (isBusy ? address : [])));
+    const others = new Set(rows.map(({ address }) => address)).difference(busy);
+    // A base backup streams its WAL over a second connection.
+    const isLong = ({ isBusy, isSender }: SessionRow) => isBusy || isSender;
+    const ports = {
+      long: rows.flatMap((row) => (isLong(row) ? row.port : [])),
+      short: rows.flatMap((row) => (isLong(row) ? [] : row.port)),
     };
+    return { busy: [...busy], others: [...others], ...(busy.size > 0 && { ports }) };
   }
 
   /**

@@ -18,6 +18,14 @@ export interface StandbyClients {
   /** Those with a long transaction or a base backup. */
   readonly busy: readonly string[];
   readonly others: readonly string[];
+  /** The client ports of all sessions, if any address is busy. Absent in 0.10.0. */
+  readonly ports?: SessionPorts | undefined;
+}
+
+export interface SessionPorts {
+  /** Sessions with a long transaction, and replication connections. */
+  readonly long: readonly number[];
+  readonly short: readonly number[];
 }
 
 export interface ReplayProgress {
@@ -75,25 +83,59 @@ export interface LaggingStandby {
   readonly source: string | undefined;
 }
 
+/** A standby that this proxy's sessions must leave, apart from the long ones. */
+export interface BusyStandby extends SessionPorts {
+  readonly name: string;
+  /** True if the standby sees this proxy under another address. */
+  readonly isBehindNat: boolean;
+}
+
 /** A proxy's choice of the standbys whose sessions it ends. It acts only on what their agents keep reporting, never on silence. */
 export class StaleStandbys {
   #sinceMs = new Map<string, Millis>();
   #hadStandby = false;
 
-  /** @param hasStandby true if another standby keeps up */
-  choose(lagging: readonly LaggingStandby[], hasStandby: boolean, nowMs: Millis): string[] {
+  /**
+   * Returns the standbys that all sessions must leave, and those on which some may stay.
+   * @param hasStandby true if another standby keeps up
+   */
+  choose(
+    lagging: readonly LaggingStandby[],
+    hasStandby: boolean,
+    nowMs: Millis,
+  ): { stale: string[]; busy: BusyStandby[] } {
     // After a common delay, the standbys catch up one after the other.
     if (hasStandby && !this.#hadStandby) this.#sinceMs.clear();
     this.#hadStandby = hasStandby;
     this.#sinceMs = new Map(lagging.map(({ name }) => [name, this.#sinceMs.get(name) ?? nowMs]));
     const limitMs = hasStandby ? leaveForStandbyMs : leaveForPrimaryMs;
-    return lagging
-      .filter((standby) => nowMs - (this.#sinceMs.get(standby.name) ?? nowMs) >= limitMs && !mayBeBusy(standby))
-      .map(({ name }) => name);
+    const due = lagging.filter(({ name }) => nowMs - (this.#sinceMs.get(name) ?? nowMs) >= limitMs);
+    return {
+      stale: due.flatMap((standby) => (mayBeBusy(standby) ? [] : standby.name)),
+      busy: due
+        .filter(mayBeBusy)
+        .flatMap(({ name, clients: { busy, ports }, source = "" }) =>
+          ports ? { name, ...ports, isBehindNat: !busy.includes(source) } : [],
+        ),
+    };
   }
 }
 
-/** HAProxy cannot tell an idle session from a busy one. Behind NAT, any of the standby's clients may be this proxy. */
+/**
+ * Picks the sessions to end. NAT usually keeps a connection's port. If it does not, a port could be that of another session,
+ * so none is picked.
+ * @param sessions all of this proxy's on that standby, with the ports from which they connect to it
+ */
+export function shortSessions<Session extends { readonly port: number }>(
+  standby: BusyStandby,
+  sessions: readonly Session[],
+): Session[] {
+  const [long, short] = [new Set(standby.long), new Set(standby.short)];
+  if (standby.isBehindNat && !sessions.every(({ port }) => long.has(port) || short.has(port))) return [];
+  return sessions.filter(({ port }) => short.has(port) && !long.has(port));
+}
+
+/** Behind NAT, any of the standby's clients may be this proxy. */
 function mayBeBusy({ clients: { busy, others }, source = "" }: LaggingStandby): boolean {
   return busy.length > 0 && !others.includes(source);
 }

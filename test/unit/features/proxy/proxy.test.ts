@@ -21,6 +21,7 @@ import {
   type ReplayProgress,
   readLagLimitMs,
   StaleStandbys,
+  shortSessions,
 } from "../../../../src/features/proxy/state/keeping-up.js";
 import { temporaryDir } from "../../storage/helpers.js";
 import { parseRules as parse } from "./rule-text.js";
@@ -141,28 +142,43 @@ const lagging = (busy: string[] = [], others = [source]) => [{ name: "b", client
 
 test("sessions leave a standby only after its agent has reported the lag without a break", () => {
   const stale = new StaleStandbys();
-  assert.deepEqual(stale.choose(lagging(), true, 0), []);
-  assert.deepEqual(stale.choose([], true, 1), []);
-  assert.deepEqual(stale.choose(lagging(), true, leaveForStandbyMs), []);
-  assert.deepEqual(stale.choose(lagging(), true, 2 * leaveForStandbyMs), ["b"]);
+  assert.deepEqual(stale.choose(lagging(), true, 0).stale, []);
+  assert.deepEqual(stale.choose([], true, 1).stale, []);
+  assert.deepEqual(stale.choose(lagging(), true, leaveForStandbyMs).stale, []);
+  assert.deepEqual(stale.choose(lagging(), true, 2 * leaveForStandbyMs).stale, ["b"]);
 });
 
 test("sessions stay longer while all standbys lag, and do not leave for the first that catches up", () => {
   const stale = new StaleStandbys();
   stale.choose(lagging(), false, 0);
-  assert.deepEqual(stale.choose(lagging(), false, leaveForPrimaryMs - 1), []);
-  assert.deepEqual(stale.choose(lagging(), false, leaveForPrimaryMs), ["b"]);
-  assert.deepEqual(stale.choose(lagging(), true, leaveForPrimaryMs + 1), []);
+  assert.deepEqual(stale.choose(lagging(), false, leaveForPrimaryMs - 1).stale, []);
+  assert.deepEqual(stale.choose(lagging(), false, leaveForPrimaryMs).stale, ["b"]);
+  assert.deepEqual(stale.choose(lagging(), true, leaveForPrimaryMs + 1).stale, []);
 });
 
-test("a long transaction keeps the sessions of its own proxy, and of any proxy behind NAT", () => {
+test("a long transaction keeps its own proxy, and any proxy behind NAT, from ending all sessions", () => {
   const stale = new StaleStandbys();
   stale.choose(lagging(), true, 0);
-  const choose = (busy: string[], others: string[]) => stale.choose(lagging(busy, others), true, leaveForStandbyMs);
+  const choose = (busy: string[], others: string[]) =>
+    stale.choose(lagging(busy, others), true, leaveForStandbyMs).stale;
   assert.deepEqual(choose([source], [client]), []);
   assert.deepEqual(choose([client], [source]), ["b"]);
   assert.deepEqual(choose(["192.0.2.1"], [client]), []);
   assert.deepEqual(choose([], ["192.0.2.1"]), ["b"]);
+});
+
+test("beside a long transaction, the other sessions end, unless NAT has changed the ports", () => {
+  const ended = (address: string, own: number[]) => {
+    const clients = { busy: [address], others: [client], ports: { long: [1, 4], short: [2, 3, 4] } };
+    const stale = new StaleStandbys();
+    const choose = (nowMs: number) => stale.choose([{ name: "b", clients, source }], true, nowMs).busy;
+    assert.deepEqual(choose(0), []);
+    const sessions = own.map((port) => ({ port }));
+    return shortSessions(choose(leaveForStandbyMs)[0] ?? assert.fail(), sessions).map(({ port }) => port);
+  };
+  assert.deepEqual(ended(source, [1, 2, 4, 9]), [2]);
+  assert.deepEqual(ended("192.0.2.1", [1, 2, 3]), [2, 3]);
+  assert.deepEqual(ended("192.0.2.1", [2, 9]), []);
 });
 
 test("the packaged PgBouncer counts as unused only without databases", () => {

@@ -161,7 +161,8 @@ export class ProxyController {
     const reachable = (names: readonly string[]) => names.filter((name) => !lost.includes(name));
     const last = this.#last.choose(table.nodes(now), route?.fromHolder === true && route.status === "open", now);
     const goal = this.#routes.goal(settings, ofPrimary, reachable(table.readable(now)), lost, reachable(last));
-    return { ...goal, stale: [...new Set([...this.#staleStandbys(now), ...lost])] };
+    const { stale, busy } = this.#staleStandbys(now);
+    return { ...goal, stale: [...new Set([...stale, ...lost])], busy };
   }
 
   /** While the cluster works, an agent that is heard reports its own server's silence, and spares a long transaction. */
@@ -176,7 +177,7 @@ export class ProxyController {
     });
   }
 
-  #staleStandbys(now: number): string[] {
+  #staleStandbys(now: number): ReturnType<StaleStandbys["choose"]> {
     const { table } = this.#options;
     const route = table.best(now);
     // Without a working primary, no standby falls further behind.

@@ -32,6 +32,12 @@ interface Session {
   readonly isEstablished: boolean;
 }
 
+export interface EstablishedSession {
+  /** The local port of its connection to the server. */
+  readonly port: number;
+  end(): Promise<unknown>;
+}
+
 interface LoadedServer {
   readonly id: number;
   readonly ip: string;
@@ -130,13 +136,27 @@ export class HaproxyConsole {
   /** Spares the sessions that are still connecting, which would hang. Returns true if any worker had one to end. */
   async endEstablishedSessions(listener: Listener, name: string): Promise<boolean> {
     let hadSessions = false;
-    for (const worker of [(command: string) => ask(this.#paths.worker, command), ...(await this.#formerWorkers())])
-      for (const { id, backend, server, isEstablished } of parseSessions(await worker("show sess"))) {
-        if (backend !== listener || server !== name || !isEstablished) continue;
-        hadSessions = true;
-        await worker(`shutdown session ${id}`);
-      }
+    for await (const { id, worker } of this.#established(listener, name)) {
+      hadSessions = true;
+      await worker(`shutdown session ${id}`);
+    }
     return hadSessions;
+  }
+
+  /** Takes a request for each session. */
+  async establishedSessions(listener: Listener, name: string): Promise<EstablishedSession[]> {
+    const sessions: EstablishedSession[] = [];
+    for await (const { id, worker } of this.#established(listener, name)) {
+      const port = /^ +backend=.* addr=\S+:(\d+)$/m.exec(await worker(`show sess ${id}`))?.[1];
+      if (port !== undefined) sessions.push({ port: Number(port), end: () => worker(`shutdown session ${id}`) });
+    }
+    return sessions;
+  }
+
+  async *#established(listener: Listener, name: string) {
+    for (const worker of [(command: string) => ask(this.#paths.worker, command), ...(await this.#formerWorkers())])
+      for (const { id, backend, server, isEstablished } of parseSessions(await worker("show sess")))
+        if (backend === listener && server === name && isEstablished) yield { id, worker };
   }
 
   /** Much cheaper than `hasWaitingSessions`, but misses a session between two attempts. */

@@ -1,5 +1,6 @@
 /** Brings one HAProxy to the wanted state from any state, including one left by a controller that was killed. */
 import { waitUntil } from "../../../../cli/client/wait-until.js";
+import { type BusyStandby, shortSessions } from "../../state/keeping-up.js";
 import {
   awaitsRules,
   cancelBackend,
@@ -26,6 +27,8 @@ export interface HaproxyGoal {
   readonly refuses: boolean;
   /** The nodes that the read address's sessions must leave. */
   readonly stale?: readonly string[];
+  /** Those that only its short sessions must leave. */
+  readonly busy?: readonly BusyStandby[];
 }
 
 type RoutedGoal = HaproxyGoal & { readonly routing: Routing };
@@ -55,6 +58,7 @@ export class Haproxy {
   #reloadAfterMs = 0;
   #endLostAtMs = 0;
   #dismissAtMs = 0;
+  #endShortAtMs = 0;
 
   constructor(directory: string, log: (text: string) => void, isGone: IsGone) {
     this.#directory = directory;
@@ -64,7 +68,7 @@ export class Haproxy {
   }
 
   /** Calls must not overlap. */
-  async converge(goal: HaproxyGoal): Promise<void> {
+  async converge({ busy = [], ...goal }: HaproxyGoal): Promise<void> {
     const wanted = JSON.stringify(goal);
     const verifyAtMs = Math.min(this.#applied.atMs + verifyMs, ...[...this.#closing.values()].map(({ atMs }) => atMs));
     const isDue = performance.now() >= verifyAtMs || this.#isLeavingPrimary(goal);
@@ -76,6 +80,7 @@ export class Haproxy {
     await this.#lastPass;
     // The next pass reports an HAProxy that has stopped answering.
     if (performance.now() >= this.#dismissAtMs) this.#dismissDepartedClients().catch(() => {});
+    if (busy.length > 0 && performance.now() >= this.#endShortAtMs) this.#endShortSessions(busy).catch(() => {});
     if (goal.refuses && performance.now() >= this.#endLostAtMs) await this.#endSessionsOnLostServers();
   }
 
@@ -99,6 +104,23 @@ export class Haproxy {
         await this.#console.dismiss(await departedClients([settings.primaryPort, settings.readPort]));
     } finally {
       this.#dismissAtMs = performance.now() + verifyMs;
+    }
+  }
+
+  /** Also runs beside the passes. */
+  async #endShortSessions(standbys: readonly BusyStandby[]): Promise<void> {
+    this.#endShortAtMs = Number.POSITIVE_INFINITY;
+    try {
+      for (const standby of standbys) {
+        const sessions = shortSessions(standby, await this.#console.establishedSessions("read", standby.name));
+        for (const session of sessions) await session.end();
+        if (sessions.length > 0)
+          this.#log(
+            `ended the read sessions without a long transaction on node ${standby.name}, because it has fallen behind`,
+          );
+      }
+    } finally {
+      this.#endShortAtMs = performance.now() + verifyMs;
     }
   }
 

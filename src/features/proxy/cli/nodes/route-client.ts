@@ -55,7 +55,13 @@ const routeSchema = v.object({
       name: v.string(),
       isReadable: v.boolean(),
       wasKeepingUp: v.optional(v.literal(true)),
-      lagging: v.optional(v.object({ busy: v.array(v.string()), others: v.array(v.string()) })),
+      lagging: v.optional(
+        v.object({
+          busy: v.array(v.string()),
+          others: v.array(v.string()),
+          ports: v.optional(v.object({ long: v.array(v.number()), short: v.array(v.number()) })),
+        }),
+      ),
       guardsPools: v.optional(v.boolean()),
       rules: v.optional(v.array(ruleSchema)),
     }),
