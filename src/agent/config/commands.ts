@@ -145,7 +145,7 @@ async function validate(
     throw new CommandError("no-server", "the server is not running");
   const config = nodeConfig(parseDocument(document), node);
   const result = await configuration
-    .validate(config, node === selfName ? attached.applier.membership : null, features.ruleReviews)
+    .validate(config, node === selfName ? attached.applier.membership : null, { ruleReviews: features.ruleReviews })
     .catch(serverFailed);
   if (result.objection !== null || managesFiles(state().config)) return result;
   // A cluster that was created from a backup or an upstream still has the generated files of the original.

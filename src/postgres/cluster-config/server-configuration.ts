@@ -40,7 +40,7 @@ export function createServerConfiguration(
   return {
     hasFallenBack: () => fallback.hasFallenBack(),
     confirmStart: () => fallback.started(postmaster.runId()),
-    validate: (config, membership, reviews) => queue.run(() => validate(server, config, membership, reviews)),
+    validate: (config, membership, review) => queue.run(() => validate(server, config, membership, review)),
     isInstalled: async (config) => changesOf(await planFiles(installation, config)).length === 0,
     async installedAccess() {
       const files = await planFiles(installation, { parameters: {}, pg_hba: [], pg_ident: [] });

@@ -22,6 +22,14 @@ export interface Validation {
 /** Returns warnings about a proposed change of this node's pg_hba.conf. */
 export type RuleReview = (before: readonly HbaRule[], after: readonly HbaRule[]) => Promise<string[]>;
 
+/**
+ * Given for a change that is not committed yet. Only such a change is refused for removing a rule without effect, because a node
+ * that kept its files would admit even more.
+ */
+export interface Review {
+  readonly ruleReviews: readonly RuleReview[];
+}
+
 /** The data nodes that must remain able to log in to `self`. */
 export interface Membership {
   readonly self: Member;
@@ -40,7 +48,7 @@ export interface ServerConfiguration {
   /** Records that the server came up. Call it before the first `install`. */
   confirmStart(): Promise<void>;
   /** Changes nothing. @param membership null for another node's configuration, of which only the syntax is checked */
-  validate(config: NodeConfig, membership: Membership | null, reviews?: readonly RuleReview[]): Promise<Validation>;
+  validate(config: NodeConfig, membership: Membership | null, review?: Review): Promise<Validation>;
   isInstalled(config: NodeConfig): Promise<boolean>;
   /** The rules and TLS parameters in the generated files. Absent in a model. */
   installedAccess?(): Promise<NodeConfig>;

@@ -14,17 +14,12 @@ import { checkServerTls } from "../checks/server-tls.js";
 import * as startup from "../checks/startup.js";
 import { changesOf, type FileChange, type FilePlan, planFiles } from "../config/files.js";
 import { blockOf, type Parameters, writtenValue } from "../config/render.js";
-import {
-  contentLines,
-  type Installation,
-  parseInteger,
-  readStartSettings,
-  type StartSettings,
-} from "../config/start-settings.js";
+import { type Installation, parseInteger, readStartSettings, type StartSettings } from "../config/start-settings.js";
 import { pathProblem } from "../os/system.js";
 import { peerClients } from "./peer-clients.js";
+import { checkRemovedMappings, checkRemovedRules } from "./revocation.js";
 import { currentHba, type LineError, proposedHba, proposedIdentErrors } from "./rules.js";
-import type { Membership, Objection, RuleReview, Validation } from "./types.js";
+import type { Membership, Objection, Review, Validation } from "./types.js";
 
 export interface ConfiguredServer {
   readonly installation: Installation & { readonly versionNum: number };
@@ -45,7 +40,7 @@ export async function validate(
   server: ConfiguredServer,
   config: NodeConfig,
   membership: Membership | null,
-  reviews: readonly RuleReview[] = [],
+  review?: Review,
 ): Promise<Validation> {
   const { installation, parser } = server;
   const files = await planFiles(installation, config).catch(unableBecause);
@@ -62,44 +57,37 @@ export async function validate(
     (membership && (await checkStart(server, proposal, membership))) ??
     (await checkAccess(server, parser, proposal, membership)) ??
     null;
-  const warnings = [
-    ...overriddenNames(config.parameters, proposal.after).map(
-      (name) => `ALTER SYSTEM or the command line overrides ${name}`,
-    ),
-    ...[files.pg_hba, files.pg_ident].flatMap(remainingCopies),
-    ...(objection === null && membership !== null ? await reviewRules(server, files.pg_hba, reviews) : []),
-  ];
-  return { isComplete: true, objection, warnings: membership === null ? [] : warnings };
+  if (membership === null) return { isComplete: true, objection, warnings: [] };
+  const overridden = overriddenNames(config.parameters, proposal.after).map(
+    (name) => `ALTER SYSTEM or the command line overrides ${name}`,
+  );
+  if (objection !== null || review === undefined) return { isComplete: true, objection, warnings: overridden };
+  const reviewed = await reviewRules(server, files.pg_hba, review);
+  return {
+    isComplete: true,
+    objection: reviewed.objection ?? checkRemovedMappings(files.pg_ident),
+    warnings: [...overridden, ...reviewed.warnings],
+  };
 }
 
 async function reviewRules(
   { inspect, parser }: ConfiguredServer,
   file: FileChange,
-  reviews: readonly RuleReview[],
-): Promise<string[]> {
-  if (reviews.length === 0 || file.before === file.after) return [];
+  { ruleReviews }: Review,
+): Promise<Omit<Validation, "isComplete">> {
+  if (file.before === file.after) return { objection: null, warnings: [] };
   const before = await currentHba(inspect);
   const { rules } = await proposedHba(parser, file);
-  return (await Promise.all(reviews.map((review) => review(before, rules)))).flat();
+  return {
+    objection: await checkRemovedRules(file, before, rules),
+    warnings: (await Promise.all(ruleReviews.map((review) => review(before, rules)))).flat(),
+  };
 }
 
 export function overriddenNames(parameters: Parameters, values: Values): string[] {
   return Object.entries(parameters).flatMap(([name, value]) =>
     values.get(name) === writtenValue(name, value) || adjustedByAgent.includes(name) ? [] : [name],
   );
-}
-
-/** Removing a rule from the cluster configuration revokes nothing while the node has the same rule itself. */
-function remainingCopies({ path, before, after }: FileChange): string[] {
-  const kept = new Set(blockOf(after).rules.map(normalizeRule));
-  const removed = new Set(
-    blockOf(before)
-      .rules.map(normalizeRule)
-      .filter((rule) => !kept.has(rule)),
-  );
-  return contentLines(after)
-    .filter(({ line }) => removed.has(normalizeRule(line)))
-    .map(({ number }) => `a removed rule remains in force as line ${number} of "${path}"`);
 }
 
 async function checkWritable(files: FilePlan): Promise<Objection | null> {

@@ -82,6 +82,16 @@ export function blockOf(text: string): { readonly firstLine: number; readonly ru
   return { firstLine: begin + 3, rules: begin < 0 ? [] : lines.slice(begin + 2, indexOf(lines, blockEnd)) };
 }
 
+/** Returns a test for the numbers of the lines that are in neither of pg_replica's blocks. */
+export function ownLines(text: string): (line: number) => boolean {
+  const lines = text.split("\n");
+  const blocks = [
+    { begin: indexOf(lines, blockBegin), end: indexOf(lines, blockEnd) },
+    { begin: indexOf(lines, memberRulesBegin), end: indexOf(lines, memberRulesEnd) },
+  ];
+  return (line) => !blocks.some(({ begin, end }) => begin >= 0 && line > begin && line <= end);
+}
+
 function indexOf(lines: readonly string[], marker: string): number {
   return lines.findIndex((line) => line.trim() === marker);
 }

@@ -72,8 +72,17 @@ scenario(
     assert.ok((await readFile(pathOf("a", "pg_hba.conf"), "latin1")).endsWith(local));
     assert.equal(await problems("b"), "");
     await (await agent("b")).call("preflight", {});
-    const removal = await change({ document: {}, dry_run: true });
-    assert.match(removal.warnings.join(), /^node "a": a removed rule remains in force/);
+
+    const lines = (await readFile(pathOf("a", "pg_hba.conf"), "latin1")).split("\n");
+    const copy = lines.lastIndexOf("host app app 203.0.113.0/24 scram-sha-256");
+    const stillAdmits = new RegExp(
+      `node "a": line ${copy + 1} of .* would still admit .* "host app app 203.0.113.0/24"`,
+    );
+    await assert.rejects(change({ document: {} }), { code: "invalid-config", message: stillAdmits });
+    await change({ document: { postgresql: { pg_hba: ["host app app 203.0.113.0/24 reject"] } }, dry_run: true });
+    await writeFile(pathOf("a", "pg_hba.conf"), lines.toSpliced(copy, 1).join("\n"), "latin1");
+    await value("a", "pg_reload_conf()");
+    await change({ document: {}, dry_run: true });
   },
 );
 

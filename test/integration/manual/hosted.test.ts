@@ -3,7 +3,7 @@
 // @postgres 18
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { appendFileSync, writeFileSync } from "node:fs";
+import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
@@ -444,6 +444,11 @@ async function cleanUp(): Promise<void> {
   assert.match(await type(page.block("clean_up")), new RegExp(`^The old side still has the slot ${leftover}: .*$`));
   await type(page.inline("pg_drop_replication_slot").replace("NAME", leftover));
   await type(page.block("DROP ROLE"));
+  // Unlike a node from setup, these admit every role from their network, which would keep the removed rules in force.
+  for (const { pgdata } of cluster.nodes) {
+    const hba = join(pgdata, "pg_hba.conf");
+    writeFileSync(hba, readFileSync(hba, "utf8").replace("host all all samenet", "host all postgres,app samenet"));
+  }
   await type(page.inline("config edit"));
   assert.doesNotMatch(await type("pg_replica config show"), /mover|way_back/);
   const traces = `SELECT (SELECT count(*) FROM pg_replication_slots) + (SELECT count(*) FROM pg_subscription)

@@ -86,7 +86,7 @@ async function plantInClusterConfiguration(cluster: DemoCluster): Promise<void> 
   const file = join(cluster.directory, "proposal.json");
   const document = JSON.parse((await pgReplica(cluster, "b", "config", "show", "-f", "json")).out);
   document.postgresql.pg_hba = [
-    `host none none 192.0.2.2/32 radius radiusservers=127.0.0.1 radiussecrets=${marker("rule")}`,
+    `host none none 203.0.113.2/32 radius radiusservers=127.0.0.1 radiussecrets=${marker("rule")}`,
   ];
   await writeFile(file, JSON.stringify(document));
   await configure(cluster, "diff", file);
