@@ -47,10 +47,11 @@ const switchoverSchema = v.strictObject({
   scheduled_at: textField,
   drain_timeout: v.nullish(v.number()),
   force: flagField,
+  /** Only a JSON true can consent to data loss. */
+  discard_unlogged: v.nullish(v.boolean(), false),
 });
 const failoverSchema = v.strictObject({
   ...switchoverSchema.entries,
-  /** Only a JSON true can consent to data loss. */
   allow_data_loss: v.nullish(v.boolean(), false),
 });
 const emptySchema = v.strictObject({});
@@ -159,7 +160,7 @@ async function switchover(request: HttpRequest, options: RouteOptions): Promise<
     target: candidate,
     from: leader,
     at: body.scheduled_at,
-    ...drainArguments(body),
+    ...switchoverArguments(body),
   });
   return text(202, "Switchover scheduled");
 }
@@ -186,10 +187,19 @@ interface RoleChange {
   readonly allow_data_loss?: boolean;
   readonly drain_timeout?: number | null | undefined;
   readonly force?: boolean;
+  readonly discard_unlogged?: boolean;
 }
 
-function drainArguments({ drain_timeout, force }: Pick<RoleChange, "drain_timeout" | "force">): object {
-  return { ...(drain_timeout === undefined ? {} : { drain_timeout }), ...(force && { force }) };
+function switchoverArguments({
+  drain_timeout,
+  force,
+  discard_unlogged,
+}: Omit<RoleChange, "leader" | "candidate">): object {
+  return {
+    ...(drain_timeout === undefined ? {} : { drain_timeout }),
+    ...(force && { force }),
+    ...(discard_unlogged && { warned: true }),
+  };
 }
 
 function nodesOf({ leader, member, candidate = member }: v.InferOutput<typeof switchoverSchema>): RoleChange {
@@ -213,7 +223,7 @@ async function changePrimary(
     from: change.leader,
     planned: kind === "switchover",
     allow_data_loss: change.allow_data_loss === true,
-    ...drainArguments(change),
+    ...switchoverArguments(change),
   });
   if (before.standbyCluster !== undefined) return text(200, String(started));
   // This agent exits with its server, so it cannot wait for the result.

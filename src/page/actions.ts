@@ -123,7 +123,7 @@ export class Actions {
     this.#dialog.onclose = () => {
       if (this.#dialog.returnValue !== "ok") return;
       const candidate = this.#candidate.value;
-      void this.#run("/switchover", candidate === "" ? { leader } : { leader, candidate });
+      void this.#run("/switchover", { leader, ...(candidate !== "" && { candidate }), discard_unlogged: true });
     };
     this.#dialog.showModal();
   }

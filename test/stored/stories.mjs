@@ -117,7 +117,15 @@ function* retention({ current: token }) {
 
 function* switchovers(state) {
   const { current: from } = state;
-  const schedule = { type: "schedule", from, target: 2, dueMs: 1_900_000_000_000, due: "2030-03-17 17:46", drain };
+  const schedule = {
+    type: "schedule",
+    from,
+    target: 2,
+    dueMs: 1_900_000_000_000,
+    due: "2030-03-17 17:46",
+    drain,
+    keepsUnloggedRows: release.isAtLeast("0.11.0") || undefined,
+  };
   yield schedule;
   yield { type: "unschedule" };
   yield schedule;
@@ -158,7 +166,7 @@ function* restartsAndRotations(release, { current: from }) {
   for (const index of [0, 1]) yield { type: "completeStep", step: { operation: 1, index }, report };
   let step = { operation: 1, index: 2 };
   yield { type: "beginStep", step, baseline: { startedAt: null, timeline: 3, historyIndex: 1 } };
-  yield { type: "handover", from, target: 3, step };
+  yield { type: "handover", from, target: 3, step, keepsUnloggedRows: release.isAtLeast("0.11.0") || undefined };
   const fact = release.isAtLeast("0.10.0") ? { kind: "canceledByOperator" } : undefined;
   yield { type: "cancelHandover", from, text: "The switchover was canceled by an operator.", fact };
   yield { type: "cancelOperation", id: 1, requestedBy: "admin" };

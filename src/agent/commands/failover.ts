@@ -25,7 +25,7 @@ import { waitUntil } from "../runtime/clock.js";
 import { requireSafeSwitchover } from "./preflight.js";
 import { moveStandbyLeader, type StandbyNode } from "./standby.js";
 import { drainArgs, startSwitchover } from "./switchover.js";
-import { findUnloggedWarning } from "./unlogged.js";
+import { protectUnloggedRows } from "./unlogged.js";
 
 type FailoverNode = Pick<NodeContext, "gossip" | "log">;
 
@@ -35,7 +35,7 @@ const failoverArgs = v.object({
   /** True for a switchover, false for a failover, and absent if either will do. */
   planned: flag,
   allow_data_loss: flag,
-  /** The caller has already warned of unlogged data. */
+  /** The user accepts that a switchover empties unlogged tables. */
   warned: flag,
   /** Only a standby cluster reads this flag. See dry-run.ts for other clusters. */
   dry_run: flag,
@@ -204,12 +204,12 @@ async function replaceOpenPrimary(
   const started = (to: NodeId | null) =>
     `switchover from ${nodeName(state, holder)} to ${targetName(state, to)} started`;
   if (args.planned !== false) {
-    const [chosen, warning] = await Promise.all([
+    const [chosen, protection] = await Promise.all([
       requireSafeSwitchover(context, target, args.force === true),
-      args.warned === true ? null : findUnloggedWarning(context),
+      protectUnloggedRows(context, args.warned === true),
     ]);
-    await startSwitchover(context, current, chosen, args);
-    return warning === null ? started(chosen) : `${started(chosen)}; ${warning}`;
+    await startSwitchover(context, current, chosen, args, protection);
+    return started(chosen);
   }
   const isPrimarySlow = node.gossip.get(holder)?.gossip.facts?.isSlow === true;
   if (needsCleanShutdown(node, context, target, isPrimarySlow)) {

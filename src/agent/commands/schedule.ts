@@ -10,18 +10,21 @@ import type { RaftDriver } from "../consensus/raft-driver.js";
 import { CommandError } from "../errors.js";
 import { command } from "../requests/command.js";
 import { accepted, type CommandContext, primaryId, resolveTarget, targetName } from "../requests/context.js";
-import { checkedByHandler, expectedPrimary, noArgs, nodeArg } from "../requests/schemas.js";
+import { checkedByHandler, expectedPrimary, flag, noArgs, nodeArg } from "../requests/schemas.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import { requireSafeSwitchover } from "./preflight.js";
 import { parseTime } from "./schedule-time.js";
 import { drainArgs, drainOptions } from "./switchover.js";
+import { protectUnloggedRows } from "./unlogged.js";
 
 const scheduleArgs = v.object({
   /** For `parseTime`. */
   at: checkedByHandler<string>(),
   target: nodeArg,
   from: expectedPrimary,
+  /** As for `failover`. */
+  warned: flag,
   ...drainArgs,
 });
 
@@ -65,10 +68,11 @@ async function scheduleSwitchover(context: CommandContext, args: v.InferOutput<t
     throw new CommandError("is-primary", `${name} is already the primary`, "Name another node.", "22023");
   }
   await requireSafeSwitchover(context, target, args.force === true);
+  const protection = await protectUnloggedRows(context, args.warned === true);
   const due = new Date(dueMs).toISOString();
   accepted(
     context,
-    await context.submit({ type: "schedule", from: current, target, dueMs, due, ...drainOptions(args) }),
+    await context.submit({ type: "schedule", from: current, target, dueMs, due, ...drainOptions(args), ...protection }),
   );
   return `switchover from ${name} to ${targetName(state, target)} scheduled for ${due}`;
 }

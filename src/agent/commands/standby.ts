@@ -56,7 +56,7 @@ import { predictOutcome } from "./dry-run.js";
 import { requireSteady } from "./node.js";
 import { requireRestartable } from "./preflight.js";
 import { drainArgs, drainOptions } from "./switchover.js";
-import { findUnloggedWarning } from "./unlogged.js";
+import { findUnloggedData } from "./unlogged.js";
 
 export interface StandbyNode extends Pick<NodeContext, "gossip"> {
   readonly server: Pick<LocalServer, "observe" | "upstreamAccess">;
@@ -165,8 +165,8 @@ async function demote(context: CommandContext, args: DemoteArgs, node: StandbyNo
   const successor = successorAmong(servers, promotionOf(state, from)?.timeline ?? null);
   const holder = nodeName(state, currentHolder(state) ?? 0);
   await requireRestartable(context, namedMember(context, holder));
-  const unlogged = await findUnloggedWarning(context);
-  if (unlogged !== null) warnings.push(unlogged.replace(/^warning: /, ""));
+  const unlogged = await findUnloggedData(context);
+  if (unlogged !== null) warnings.push(unlogged.warning.replace(/^warning: /, ""));
   const successorToken = servers.map(({ cluster }) => cluster?.token ?? null).reduce(newerToken, null);
   const body = { type: "demoteCluster", from, upstream, successor, ...drainOptions(args) } as const;
   await submit(context, args, { ...body, ...(successorToken && { successorToken }) });

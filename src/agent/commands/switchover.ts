@@ -53,11 +53,12 @@ export async function startSwitchover(
   from: Token,
   target: NodeId | null,
   args: DrainArgs & { readonly planned?: boolean | undefined; readonly step?: StepId | undefined },
+  protection: { readonly keepsUnloggedRows?: true } = {},
 ): Promise<void> {
   // Force an explicit failover, which may be an emergency that no session or hook should cancel.
   const drain = drainOptions(args.planned === false ? { ...args, force: true } : args);
   const step = args.step && { step: args.step };
-  accepted(context, await context.submit({ type: "handover", from, target, ...step, ...drain }));
+  accepted(context, await context.submit({ type: "handover", from, target, ...step, ...drain, ...protection }));
 }
 
 async function cancel(context: CommandContext, step: StepId | undefined): Promise<string> {

@@ -63,7 +63,8 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
     // The primary may have changed during the prompt, or through an earlier attempt of this request.
     from: before.primary,
     planned,
-    ...(planned ? { warned: true } : {}),
+    // Rows that arrive after the question cancel the switchover.
+    ...(planned && (options.yes || loss !== "") && { warned: true }),
     allow_data_loss: options.allowDataLoss,
   };
   if (options.dryRun) await dryRun(agent, "failover", args);

@@ -36,7 +36,7 @@ export async function runRemove(
     ? `switch over from the primary ${node} to the most advanced standby, then remove ${node} from ${cluster}`
     : `remove ${node}, ${describe(member)}, from ${cluster}`;
   if (options.dryRun) {
-    if (isPrimary) await dryRun(agent, "failover", { planned: healthyPrimary(before) !== undefined });
+    if (isPrimary) await dryRun(agent, "failover", { planned: healthyPrimary(before) !== undefined, warned: true });
     // The primary will be a standby by the time it is removed.
     await dryRun(agent, "remove", { node }).catch((error: unknown) => {
       if (!(isPrimary && error instanceof CliError && error.code === "is-primary")) throw error;

@@ -17,13 +17,13 @@ export async function runSchedule(agent: AgentClient, options: ScheduleOptions, 
   const { at } = options;
   const view = await readInformedView(agent);
   checkRequest(view, { kind: "switchover", candidate: options.candidate });
-  if (options.dryRun) await dryRun(agent, "schedule", { target: options.candidate, at });
+  if (options.dryRun) await dryRun(agent, "schedule", { target: options.candidate, at, warned: true });
   warnOfCommits(view, terminal, { successor: options.candidate });
   await warnOfUnloggedData(agent, terminal);
   // Ask about unlogged tables even if they are empty now, because nobody can be asked when the switchover is due.
   const what = `switch over from ${view.primary} to ${options.candidate ?? "the most advanced standby"} at ${at}${emptiesUnlogged}`;
   if (!(await isAgreed(terminal, what, options))) return;
-  terminal.print(await agent.call("schedule", { target: options.candidate, from: view.primary, at }));
+  terminal.print(await agent.call("schedule", { target: options.candidate, from: view.primary, at, warned: true }));
 }
 
 export async function runFlush(agent: AgentClient, options: ChangeOptions, terminal: Terminal): Promise<void> {

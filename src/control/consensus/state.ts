@@ -459,7 +459,7 @@ function release(state: ControlState, command: CommandOf<"release">, place: Plac
 }
 
 function startSwitchover(state: ControlState, command: CommandOf<"handover">, place: Place): Applied {
-  const { from, target, drain, step } = command;
+  const { from, target, drain, step, keepsUnloggedRows } = command;
   const conflict = step === undefined ? null : conflictOf(state, step);
   if (conflict !== null) return { state, outcome: conflict };
   if (!tokensEqual(from, state.current)) return refuseToken(state, "handover", from);
@@ -477,7 +477,15 @@ function startSwitchover(state: ControlState, command: CommandOf<"handover">, pl
   const automatic = command.why !== undefined && (state.protocol ?? 0) >= 6 && { isAutomatic: true };
   const next: ControlState = {
     ...state,
-    handover: { from, target, atIndex: place.index, ...(drain && { drain }), ...(step && { step }), ...automatic },
+    handover: {
+      from,
+      target,
+      atIndex: place.index,
+      ...(drain && { drain }),
+      ...(step && { step }),
+      ...automatic,
+      ...(keepsUnloggedRows && { keepsUnloggedRows }),
+    },
   };
   const name = holder === null ? null : nodeName(state, holder);
   const to = target === null ? "the most advanced node" : nodeName(state, target);

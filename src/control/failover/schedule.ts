@@ -12,6 +12,7 @@ import {
   refuseTarget,
   refuseToken,
 } from "../state/outcome.js";
+import type { Scheduled } from "../state/planned.js";
 import { currentHolder, isElectable, memberById, nodeName, promotionOf } from "../state/queries.js";
 import { tokensEqual } from "../values/token.js";
 
@@ -28,7 +29,7 @@ export function dueSwitchover({ scheduled, phase }: ControlState, wallMs: number
 }
 
 export function scheduleSwitchover(state: ControlState, command: CommandOf<"schedule">, place: Place): Applied {
-  const { from, target, dueMs, due, drain } = command;
+  const { from, target, dueMs, due } = command;
   if (!tokensEqual(from, state.current)) return refuseToken(state, "schedule", from);
   if (state.scheduled !== undefined) {
     return refuse(state, "already-scheduled", `a switchover is already scheduled for ${state.scheduled.due}`);
@@ -37,7 +38,7 @@ export function scheduleSwitchover(state: ControlState, command: CommandOf<"sche
   if (target !== null && (target === holder || !isElectable(memberById(state, target))))
     return refuseTarget(state, target);
   const text = `Switchover to ${targetText(state, target)} was scheduled for ${due} by ${command.by}.`;
-  const next: ControlState = { ...state, scheduled: { from, target, dueMs, due, ...(drain && { drain }) } };
+  const next: ControlState = { ...state, scheduled: { from, target, dueMs, due, ...optionsOf(command) } };
   return accept(note(next, command, place, from, holder === null ? null : nodeName(state, holder), text));
 }
 
@@ -68,8 +69,14 @@ export function startScheduled(
   // Drop an overdue switchover. Either there was no leader when it was due, or the nodes' clocks differ.
   if (missed) return drop(`by the clock of ${by}, which decides, that was more than a minute ago`);
   if (!tokensEqual(from, state.current)) return drop("a failover had begun");
-  const { target, drain } = scheduled;
-  const started = handover(cleared, { type: "handover", from, target, atMs, by, ...(drain && { drain }) });
+  const started = handover(cleared, {
+    type: "handover",
+    from,
+    target: scheduled.target,
+    atMs,
+    by,
+    ...optionsOf(scheduled),
+  });
   return started.outcome.ok ? started : drop(started.outcome.message);
 }
 
@@ -86,6 +93,10 @@ export function followSchedule(state: ControlState): { readonly state: ControlSt
   }
   const dropped = ` The switchover that was scheduled for ${scheduled.due} was dropped: it was to replace another primary.`;
   return { state: withoutSchedule(state), dropped };
+}
+
+function optionsOf({ drain, keepsUnloggedRows }: Scheduled): Pick<Scheduled, "drain" | "keepsUnloggedRows"> {
+  return { ...(drain && { drain }), ...(keepsUnloggedRows && { keepsUnloggedRows }) };
 }
 
 function withoutSchedule({ scheduled: _, ...state }: ControlState): ControlState {

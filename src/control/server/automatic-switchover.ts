@@ -39,6 +39,8 @@ export function refusalForUnloggedRows(state: ControlState): string | null {
   const plan = requester(state)?.plan;
   if (plan?.kind === "rollingRestart" && plan.keepsUnloggedRows)
     return `${why}. Run "pg_replica restart ${nodeName(state, currentHolder(state) ?? 0)} --in-place"`;
-  if (!state.handover?.isAutomatic) return null;
-  return `${why}. To accept that, run "pg_replica switchover --candidate ${nodeName(state, state.handover.target ?? 0)}"`;
+  const { handover } = state;
+  if (!handover?.isAutomatic && !handover?.keepsUnloggedRows) return null;
+  const candidate = handover.target === null ? "" : ` --candidate ${nodeName(state, handover.target)}`;
+  return `${why}. To accept that, run "pg_replica switchover${candidate}"`;
 }

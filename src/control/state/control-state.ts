@@ -98,6 +98,8 @@ export const coreStateSchema = s.object({
       step: s.optional(stepIdSchema),
       /** The cluster itself has requested it, for room or for the preferred site. Recorded from protocol 6 on. */
       isAutomatic: s.optional(v.boolean()),
+      /** It is canceled if unlogged tables have rows. */
+      keepsUnloggedRows: s.optional(v.boolean()),
     }),
   ),
   /** Present in a standby cluster. The phase is then steady, and `current` names no promotion. */

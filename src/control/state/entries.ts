@@ -124,6 +124,8 @@ export const coreEntries = {
     drain: s.optional(drainSchema),
     /** The step of an operation that requests it. */
     step: s.optional(stepIdSchema),
+    /** Nobody has agreed to empty unlogged tables. From protocol 7 on. */
+    keepsUnloggedRows: s.optional(v.boolean()),
   },
   demoteCluster: {
     from: s.token,
@@ -167,6 +169,8 @@ export const coreEntries = {
     dueMs: s.millis,
     due: s.text,
     drain: s.optional(drainSchema),
+    /** As in `handover`. */
+    keepsUnloggedRows: s.optional(v.boolean()),
   },
   unschedule: {},
   permitRestart: { token: s.token, shutdownLsn: s.lsn },

@@ -20,6 +20,7 @@ export const scheduledSchema = s.object({
   /** `dueMs` as text. */
   due: s.text,
   drain: s.optional(drainSchema),
+  keepsUnloggedRows: s.optional(v.boolean()),
 });
 export type Scheduled = s.Infer<typeof scheduledSchema>;
 

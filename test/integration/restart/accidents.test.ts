@@ -114,8 +114,15 @@ scenario("standbys that were stopped and started first wait for the primary's un
 });
 
 scenario("a switchover asks about unlogged rows, and a rolling restart switches over without them", async (cluster) => {
+  await fillUnlogged(cluster, "a");
   const question = /\.public\.scratch\n.*which empties all unlogged tables.*--yes/s;
   assert.match((await pgReplica(cluster, "b", "switchover")).err, question);
+  for (const node of ["a", "b"])
+    for (const call of ["switchover()", "switchover('c', NULL, true, false)", "failover()"])
+      await assert.rejects(
+        ask(cluster, node, `SELECT pg_replica.${call}`),
+        /lost in a switchover: \w+\.public\.scratch/,
+      );
   const columns = "i serial PRIMARY KEY, t text, a int[], n int GENERATED ALWAYS AS IDENTITY";
   await ask(cluster, "a", `CREATE UNLOGGED TABLE indexed (${columns})`);
   for (const index of ["hash (i)", "brin (i)", "gin (a)", "spgist (t)", "gist (point(i, i))"])
@@ -157,7 +164,9 @@ scenario(
       await cluster.waitForHealthy(deadlineMs);
     };
     const next = async () => (await ask<{ n: number }>(cluster, "b", "SELECT nextval('tickets')::int AS n"))[0]?.n;
-    await moveTo("b");
+    await ask(cluster, "b", "SELECT pg_replica.switchover('b', NULL, false, discard_unlogged => true)");
+    await cluster.waitForPrimary(["b"]);
+    await cluster.waitForHealthy(deadlineMs);
     await ask(cluster, "b", "CREATE UNLOGGED SEQUENCE tickets");
     assert.equal(await next(), 1);
     assert.match(

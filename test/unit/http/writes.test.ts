@@ -161,6 +161,19 @@ test("Patroni's spellings of a request have the same effect as the plain one", a
   for (const [path, plain, variant] of cases) assert.deepEqual(await effect(path, variant), await effect(path, plain));
 });
 
+test("only discard_unlogged lets a switchover empty unlogged tables", async () => {
+  const { send, commands } = setup({ view: primaryView });
+  for (const when of [{}, { scheduled_at: "2030-01-31T03:00:00Z" }]) {
+    await send("/switchover", { leader: "a", force: true, ...when });
+    await send("/switchover", { leader: "a", discard_unlogged: true, ...when });
+  }
+  assert.deepEqual(
+    commands.map(([, args]) => args.warned),
+    [undefined, true, undefined, true],
+  );
+  assert.equal((await send("/switchover", { leader: "a", discard_unlogged: "false" })).status, 400);
+});
+
 test("pause and resume work through their own paths and as patronictl sends them", async () => {
   const { send, commands } = setup();
   assert.deepEqual(await send("/pause").then(({ status, text }) => [status, text]), [200, "pause done"]);

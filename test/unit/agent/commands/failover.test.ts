@@ -1,6 +1,7 @@
 // The `failover` command gets its candidate promoted, whatever is in progress.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { unloggedLoss } from "../../../../src/agent/server/unlogged.js";
 import { hear } from "../../../../src/control/peers/heard.js";
 import type { CommandBody } from "../../../../src/control/state/entries.js";
 import { canceledByOperator } from "../../../../src/control/state/history-texts.js";
@@ -29,6 +30,22 @@ test("a switchover that has not finished after 6 s becomes a failover to the sam
   await clock.advance(200);
   const recruit = { kind: "recruit", from: cluster.first, reason: "operator", target: 3, waitLsn: null };
   assert.deepEqual(cluster.state.phase, { ...recruit, allowDataLoss: false });
+});
+
+test("a switchover is refused for unlogged rows, or leaves the search to the primary if they were not measured", async () => {
+  const request = async (warning: string | null, protocol: number, args = {}) => {
+    const cluster = steadyCluster();
+    cluster.apply({ type: "raiseProtocol", protocol, members: [1, 2, 3] });
+    const askMember = async (_: unknown, command: string) => (command === "unloggedWarning" ? warning : []);
+    await agent(cluster, { selfId: 2, askMember }).failover({ planned: true, ...args });
+    return cluster.state.handover?.keepsUnloggedRows;
+  };
+  const unknown = unloggedLoss("a", null);
+  await assert.rejects(request("warning: rows", 7), { code: "not-ready", message: "rows", hint: /discard_unlogged/ });
+  assert.equal(await request("warning: rows", 7, { warned: true }), undefined);
+  assert.deepEqual([await request(null, 7), await request(unknown, 7)], [true, true]);
+  assert.equal(await request(null, 6), undefined);
+  await assert.rejects(request(unknown, 6), { code: "not-ready", message: /could not measure/ });
 });
 
 test("a switchover that the primary cancels becomes a failover at once", async () => {

@@ -143,7 +143,7 @@ test("a dry run gives the real command's refusal and has no effect", async () =>
   };
   const future = "2999-01-01T00:00Z";
   for (const command of ["failover", "pause", "maintenance", "remove", "reinit", "schedule"]) {
-    assert.equal(await attempt({ command, node: "b", at: future }, { selfId: 2 }), null, command);
+    assert.equal(await attempt({ command, node: "b", at: future, warned: true }, { selfId: 2 }), null, command);
   }
   assert.equal(await attempt({ command: "schedule", at: "2001-01-01T00:00Z" }), "past");
   assert.equal(await attempt({ command: "unschedule" }), "not-scheduled");

@@ -173,6 +173,14 @@ test("an automatic switchover is canceled for unlogged rows that arrive during i
   assert.deepEqual(await switchOverAutomatically(), events);
 });
 
+test("a scheduled switchover that nobody has agreed to is canceled for unlogged rows", async () => {
+  const { switchOver, cluster } = primary({ unloggedBytes: 8192 });
+  const from = cluster.first;
+  cluster.apply({ type: "schedule", from, target: 2, dueMs: 0, due: "then", keepsUnloggedRows: true });
+  cluster.apply({ type: "startScheduled", from, missed: false });
+  assert.deepEqual(await switchOver(), ["measure", "cancelHandover"]);
+});
+
 test("an automatic switchover goes on without unlogged rows, however long the scan takes", async () => {
   const events = ["measure", "checkpoint", "measure", ...handedOver];
   assert.deepEqual(await primary({ unloggedBytes: 0 }).switchOverAutomatically(), events);
