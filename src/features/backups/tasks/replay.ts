@@ -150,7 +150,7 @@ export class Replay {
       recovery_target_action: "promote",
       // A number needs a history file, which the backup's own timeline may lack.
       recovery_target_timeline: timeline === backup.timeline ? "current" : String(timeline),
-      ...(stop.kind === "time" && { recovery_target_time: stop.time }),
+      ...(stop.kind === "time" && !this.#replaysAll && { recovery_target_time: stop.time }),
       ...(stop.kind === "lsn" &&
         !this.#replaysAll && { recovery_target_lsn: stop.lsn, recovery_target_inclusive: "off" }),
     };
@@ -194,11 +194,13 @@ export class Replay {
   async #requireEnd(lsn: Lsn): Promise<void> {
     const { stop, timeline, archivedToLsn } = this.#plan;
     const end = stop.kind === "lsn" ? stop.lsn : archivedToLsn;
-    if (!this.#replaysAll || lsnDifference(end, lsn) <= 0) return;
+    // A start with the time has already failed to reach it.
+    const mayHaveReached = stop.kind !== "time";
+    if (!this.#replaysAll || (mayHaveReached && lsnDifference(end, lsn) <= 0)) return;
     // Archived segments are complete, so replay of valid WAL ends only at one that is missing.
     const isDamaged = !wasMissing(this.#options.directory, this.#segment);
     // The last record may continue in a segment beyond the end.
-    if (!isDamaged && this.#startOfSegment() >= parseLsn(end)) return;
+    if (mayHaveReached && !isDamaged && this.#startOfSegment() >= parseLsn(end)) return;
     if (isDamaged) await this.#options.onDamage?.(lsn);
     const hint = `To give up every commit after that position, restore with --to ${lsn} --timeline ${timeline}.`;
     throw unreachable(stop, `the archived WAL after ${lsn} is ${isDamaged ? "damaged" : "missing"}`, hint);
@@ -215,7 +217,11 @@ export class Replay {
       if (locations.size > 0) renameSync(path, `${path}.redirected`);
       return locations.size > 0;
     }
-    if (!this.#replaysAll && targetNotReached.test(server.problem) && this.#mayEndAtTarget()) {
+    if (
+      !this.#replaysAll &&
+      targetNotReached.test(server.problem) &&
+      (this.#mayEndAtTarget() || this.#hasMetDamage())
+    ) {
       // A server cannot be promoted before its target, so this start has none. It must not see commits that are archived later.
       ignoreLaterWal(directory);
       this.#replaysAll = true;
@@ -236,6 +242,11 @@ export class Replay {
     const { stop } = this.#plan;
     if (stop.kind !== "lsn" || this.#segment === "") return false;
     return this.#startOfSegment() + this.#segmentBytes >= parseLsn(stop.lsn);
+  }
+
+  /** A start without a target then finds the position of the damage. */
+  #hasMetDamage(): boolean {
+    return this.#segment !== "" && !wasMissing(this.#options.directory, this.#segment);
   }
 
   #failure({ problem }: PrivateServer): BackupError {
