@@ -147,8 +147,11 @@ export class HaproxyConsole {
   async establishedSessions(listener: Listener, name: string): Promise<EstablishedSession[]> {
     const sessions: EstablishedSession[] = [];
     for await (const { id, worker } of this.#established(listener, name)) {
-      const port = /^ +backend=.* addr=\S+:(\d+)$/m.exec(await worker(`show sess ${id}`))?.[1];
-      if (port !== undefined) sessions.push({ port: Number(port), end: () => worker(`shutdown session ${id}`) });
+      const portNow = async () => /^ +backend=.* addr=\S+:(\d+)$/m.exec(await worker(`show sess ${id}`))?.[1];
+      const port = await portNow();
+      // HAProxy gives the ID of a closed session to a later one.
+      const end = async () => ((await portNow()) === port ? worker(`shutdown session ${id}`) : "");
+      if (port !== undefined) sessions.push({ port: Number(port), end });
     }
     return sessions;
   }
