@@ -15,8 +15,9 @@ import { showTable } from "../lib/show-table.js";
 import { percentile } from "../lib/statistics.js";
 import { compareInTurns } from "../routes/throughput.js";
 
-/** A role in session mode keeps the controller from marking any session as pooled. */
-const unguarded = "server_reset_query_always = 0\n[users]\nnobody = pool_mode=session\n";
+/** A database of local.ini has no connect_query, so its sessions are not marked as pooled. */
+const unguarded = (port: number) =>
+  `server_reset_query_always = 0\n[databases]\npostgres = host=127.0.0.1 port=${port}\n`;
 const fourClients = ["-c", "4", "-j", "4"];
 const workloads = {
   reads: ["-S", "-M", "extended", ...fourClients],
@@ -38,7 +39,7 @@ async function measure(directory: string, bindir: string, program: string, pairs
   try {
     await cluster.start();
     await Pgbench.initialize(bindir, serverConfig(cluster, await cluster.waitForPrimary(["a"])), 4);
-    const logins = [await start(""), await start(unguarded)] as const;
+    const logins = [await start(""), await start(unguarded(cluster.node("a").port))] as const;
     const ratios: Record<string, number[]> = {};
     for (const [name, workload] of Object.entries(workloads))
       if (tracksStatements || !workload.includes("prepared"))
