@@ -33,6 +33,8 @@ export interface UpgradeReport {
   readonly warnings: readonly Located[];
   readonly lostSlots: readonly LostSlot[];
   readonly losesCommitTimestamps: boolean;
+  /** How many indexes may give wrong results on the new version. */
+  readonly staleIndexes: number;
   /** Null without a rehearsal. */
   readonly estimatedPauseMs: number | null;
 }
@@ -77,6 +79,7 @@ export async function checkCluster(agent: AgentClient, view: NodeView, options: 
     warnings: [...gather("warnings"), ...poolerWarnings(view)],
     lostSlots: nodes.flatMap(({ check }) => check?.lostSlots ?? []),
     losesCommitTimestamps: main?.holdings?.hasCommitTimestamps === true,
+    staleIndexes: main?.staleIndexes ?? 0,
     estimatedPauseMs: typeof main?.rehearsalMs === "number" ? main.rehearsalMs + overheadMs : null,
   };
 }

@@ -25,6 +25,7 @@ interface UpgradeFlags extends TimedFlags, DrainFlags {
   readonly rehearsal: boolean;
   readonly dropSlots?: true;
   readonly dropCommitTimestamps?: true;
+  readonly allowStaleIndexes?: true;
   readonly allowReclone?: true;
   readonly maxPause?: number;
 }
@@ -42,6 +43,7 @@ function addUpgradeCommand(program: Command, terminal: Terminal): void {
     .option("--no-rehearsal", "do not try the upgrade on a copy of the schema first")
     .option("--drop-slots", "accept the loss of the replication slots that cannot be carried over")
     .option("--drop-commit-timestamps", "accept the loss of what track_commit_timestamp has recorded")
+    .option("--allow-stale-indexes", "accept that the indexes that the check names may be wrong until you rebuild them")
     .option("--allow-reclone", "accept that absent, delayed and failing standbys are cloned again")
     .option(
       "--max-pause <seconds>",
@@ -63,6 +65,7 @@ function addUpgradeCommand(program: Command, terminal: Terminal): void {
         json: flags.format === "json",
         dropSlots: flags.dropSlots === true,
         dropCommitTimestamps: flags.dropCommitTimestamps === true,
+        allowStaleIndexes: flags.allowStaleIndexes === true,
         allowReclone: flags.allowReclone === true,
         maxPauseMs: flags.maxPause === undefined ? undefined : Math.ceil(flags.maxPause * 1000),
         timeoutMs: Math.ceil(flags.timeout * 1000),

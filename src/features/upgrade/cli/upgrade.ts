@@ -18,6 +18,7 @@ export interface UpgradeOptions extends CheckOptions, ChangeOptions {
   readonly json: boolean;
   readonly dropSlots: boolean;
   readonly dropCommitTimestamps: boolean;
+  readonly allowStaleIndexes: boolean;
   readonly allowReclone: boolean;
   readonly maxPauseMs: number | undefined;
   readonly timeoutMs: number;
@@ -90,7 +91,7 @@ function printReport(report: UpgradeReport, terminal: Terminal): void {
 
 /** @throws CliError */
 function requireReady(report: UpgradeReport, options: UpgradeOptions): void {
-  const { to, problems, recloned, lostSlots } = report;
+  const { to, problems, recloned, lostSlots, staleIndexes } = report;
   const quoted = (names: readonly string[]) => names.map((name) => `"${name}"`).join(", ");
   if (problems.length > 0) {
     const count = `${problems.length} ${problems.length === 1 ? "problem" : "problems"}`;
@@ -107,6 +108,12 @@ function requireReady(report: UpgradeReport, options: UpgradeOptions): void {
   if (report.losesCommitTimestamps && !options.dropCommitTimestamps) {
     const hint = "Add --drop-commit-timestamps if nothing needs pg_xact_commit_timestamp() for existing rows.";
     throw new CliError("not-confirmed", "the upgrade would drop the recorded commit timestamps", hint);
+  }
+  if (staleIndexes > 0 && !options.allowStaleIndexes) {
+    const message = `${staleIndexes} ${staleIndexes === 1 ? "index" : "indexes"} may give wrong results on PostgreSQL ${to}`;
+    const hint =
+      "Drop them, and create them again after the upgrade. Or add --allow-stale-indexes, and REINDEX them before applications rely on them.";
+    throw new CliError("not-confirmed", message, hint);
   }
 }
 

@@ -37,6 +37,7 @@ export async function checkUpgrade(request: CheckRequest, signal?: AbortSignal):
   let binaries: NodeCheck["binaries"] = null;
   let lostSlots: LostSlot[] = [];
   let holdings: NodeCheck["holdings"];
+  let staleIndexes: NodeCheck["staleIndexes"];
   let rehearsalMs: number | null = null;
   const space = new Workspace(node.pgdata, "upgrade.check");
   const context = { root: space.root, signal };
@@ -64,6 +65,7 @@ export async function checkUpgrade(request: CheckRequest, signal?: AbortSignal):
       problems.push(...(await checkNewServer(context, cluster, node, server, differences)));
       if (isPrimary) {
         const spec = await readSpec(node, server, origin, next, differences);
+        staleIndexes = spec.staleIndexes.length;
         warnings.push(...indexWarnings(spec.staleIndexes));
         if (problems.length === 0 && request.rehearses)
           rehearsalMs = await rehearse(context, space, { node, server, origin, spec });
@@ -78,7 +80,7 @@ export async function checkUpgrade(request: CheckRequest, signal?: AbortSignal):
   } finally {
     await space.remove();
   }
-  return { binaries, problems, warnings, lostSlots, holdings, rehearsalMs };
+  return { binaries, problems, warnings, lostSlots, staleIndexes, holdings, rehearsalMs };
 }
 
 function indexWarnings(indexes: readonly StaleIndex[]): Problem[] {
@@ -87,8 +89,7 @@ function indexWarnings(indexes: readonly StaleIndex[]): Problem[] {
     const heading = `indexes in database "${database}" may give wrong results after the upgrade, because ${reason}:`;
     names.set(heading, names.has(heading) ? `${names.get(heading)}, ${name}` : name);
   }
-  const fix =
-    "REINDEX them right after the upgrade; doctor reports them until then. Recompute any stored columns that use the same functions.";
+  const fix = "They must be rebuilt on the new version. Recompute any stored columns that use the same functions.";
   return [...names].map((parts) => ({ problem: parts.join(" "), fix }));
 }
 

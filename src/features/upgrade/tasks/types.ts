@@ -51,6 +51,8 @@ export interface NodeCheck {
   readonly warnings: readonly Problem[];
   /** Empty on a standby. */
   readonly lostSlots: readonly LostSlot[];
+  /** How many indexes may give wrong results on the new version. The warnings name them. Absent on a standby. */
+  readonly staleIndexes?: number | undefined;
   /** Absent if the check did not get that far. */
   readonly holdings?: Holdings | undefined;
   /** How long it took to upgrade a copy of the schema and its standby; null without a rehearsal. */

@@ -20,6 +20,7 @@ const defaults: UpgradeOptions = {
   dryRun: false,
   dropSlots: false,
   dropCommitTimestamps: false,
+  allowStaleIndexes: false,
   allowReclone: false,
   maxPauseMs: undefined,
   timeoutMs: 5000,
@@ -130,6 +131,14 @@ test("the loss of commit timestamps needs its own option", async (t) => {
   const check = { holdings: { ...holdings, hasCommitTimestamps: true } };
   await assert.rejects(upgrade(t, { check }, { dropSlots: true, allowReclone: true }), /commit timestamps/);
   assert.equal((await upgrade(t, { check }, { dropCommitTimestamps: true })).plan?.to, 18);
+});
+
+test("indexes that may be wrong on the new version need their own option", async (t) => {
+  const check = { staleIndexes: 2 };
+  const refusal = { message: "2 indexes may give wrong results on PostgreSQL 18", hint: /--allow-stale-indexes/ };
+  await assert.rejects(upgrade(t, { check }, { dropSlots: true, allowReclone: true }), refusal);
+  await assert.rejects(upgrade(t, { check }, { check: true }), refusal);
+  assert.equal((await upgrade(t, { check }, { allowStaleIndexes: true })).plan?.to, 18);
 });
 
 test("the plan needs all standbys unless --allow-reclone is given", async (t) => {
