@@ -12,8 +12,8 @@ SOURCES = \
 		repair sessions role_guard marker_parking marker_guard lost_commits fence fence_functions answers sync_wait) \
 	$(addprefix pooled/,kept_settings leftovers pooled_plans failed_copy pooled_session) \
 	$(addprefix config/,config_files socket_path sync_list pooler_lookup guc) \
-	$(addprefix wal/,slot_lookup walsenders wal_check send_guard archive_guard successors resume_check stream_wait feedback \
-		catalog_horizon slot_copies redo leftover_files database_copies) \
+	$(addprefix wal/,slot_lookup walsenders wal_check send_guard archive_guard successors resume_check copy_guard stream_wait \
+		feedback catalog_horizon slot_copies redo leftover_files database_copies) \
 	$(addprefix compare/,heap_pages index_pages page_hashes) \
 	$(addprefix log/,log_filter log_throttle log_relay) \
 	$(addprefix workers/,status promotion_barrier worker_control worker_sql worker) \

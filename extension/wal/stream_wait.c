@@ -34,6 +34,7 @@
 #include "base/lease.h"
 #include "fence/fence_state.h"
 #include "fence/lapse.h"
+#include "wal/copy_guard.h"
 #include "wal/resume_check.h"
 #include "wal/stream_wait.h"
 #include "wal/successors.h"
@@ -172,6 +173,8 @@ begin_stream(void)
 	static bool is_registered = false;
 	XLogRecPtr	requested = pg_replica_requested_lsn();
 
+	if (RecoveryInProgress())
+		pg_replica_refuse_streaming_copy();
 	stream.logged = InvalidXLogRecPtr;
 	stream.offered = Max(requested, MyReplicationSlot->data.confirmed_flush);
 	stream.crosses_switch = !RecoveryInProgress() && pg_replica_check_resume(requested);
@@ -291,9 +294,12 @@ begin_decoding(void)
 void
 pg_replica_watch_decoding(Oid function_id)
 {
-	if ((function_id == F_PG_LOGICAL_SLOT_GET_CHANGES || function_id == F_PG_LOGICAL_SLOT_GET_BINARY_CHANGES ||
-		 function_id == F_PG_LOGICAL_SLOT_PEEK_CHANGES || function_id == F_PG_LOGICAL_SLOT_PEEK_BINARY_CHANGES) &&
-		!RecoveryInProgress())
+	if (function_id != F_PG_LOGICAL_SLOT_GET_CHANGES && function_id != F_PG_LOGICAL_SLOT_GET_BINARY_CHANGES &&
+		function_id != F_PG_LOGICAL_SLOT_PEEK_CHANGES && function_id != F_PG_LOGICAL_SLOT_PEEK_BINARY_CHANGES)
+		return;
+	if (RecoveryInProgress())
+		pg_replica_refuse_decoding_copy();
+	else
 		begin_decoding();
 }
 

@@ -254,7 +254,7 @@ export class SlotCopier {
   }
 
   async #write(slot: RecordedSlot, { listing, present, snapshot }: SlotCopyFacts): Promise<Obstacle | null> {
-    // Leave an active copy alone. Its consumer is reading from this standby, and advances it.
+    // An active copy cannot be written. The server refuses logical consumers, but a physical one may stream from this standby.
     if (present?.isActive) return null;
     // Claim the name only now. While there is no copy, a user can create a slot of that name.
     if (present === undefined) await this.#local.saveOrigins((await this.#local.origins()).set(slot.name, "copy"));

@@ -1,4 +1,4 @@
-/** The file in the state directory that tells which of the local slots belong to the cluster. */
+/** The file in the state directory that tells which of the local slots belong to the cluster. `copy_guard.c` reads it too. */
 
 /** An original dates from this node's time as primary. A slot that is neither was created on the standby by a user. */
 export type Origin = "original" | "copy";

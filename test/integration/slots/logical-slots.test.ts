@@ -3,9 +3,10 @@
 // @long
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
@@ -254,6 +255,46 @@ scenario("F22: a new slot survives an immediate switchover", async (cluster) => 
   await insert(cluster, primary, 0);
   await switchOver(cluster, next);
   assert.deepEqual(await consume(cluster, next, "young"), ["0"]);
+});
+
+scenario("a former primary refuses the consumers of its copy, but not those of a slot of its own", async (cluster) => {
+  const { primary, next } = await roles(cluster);
+  const stream = async (slot: string) => {
+    const end = (await ask(cluster, primary, "SELECT pg_last_wal_replay_lsn() AS lsn"))[0]?.lsn;
+    const args = [
+      "-d",
+      cluster.nodeConnectionString(primary),
+      "-S",
+      slot,
+      "--start",
+      "--no-loop",
+      "-f",
+      "-",
+      "-E",
+      end,
+    ];
+    return promisify(execFile)(join(cluster.bindir, "pg_recvlogical"), args, { timeout: deadlineMs });
+  };
+  await switchOver(cluster, next);
+  await assert.rejects(stream("young"), /standby's copy of a replication slot.*Connect to the current primary/s);
+  await assert.rejects(consume(cluster, primary, "young"), { code: "55000", hint: /^Connect to the current primary/ });
+
+  // A standby can create a slot only once the primary has logged its running transactions.
+  const snapshots = setInterval(() => ask(cluster, next, "SELECT pg_log_standby_snapshot()").catch(() => []), 200);
+  await ask(cluster, primary, "SELECT pg_create_logical_replication_slot('own', 'test_decoding')").finally(() =>
+    clearInterval(snapshots),
+  );
+  await insert(cluster, next, -1);
+  await waitUntilTrue(cluster, primary, "-1 IN (TABLE changes)");
+  assert.match((await stream("own")).stdout, /INSERT: n\[integer\]:-1/);
+  await consume(cluster, primary, "own");
+  await assert.rejects(stream("young"), /standby's copy of a replication slot/);
+  await waitUntilTrue(
+    cluster,
+    primary,
+    "NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'own' AND active)",
+  );
+  await ask(cluster, primary, "SELECT pg_drop_replication_slot('own')");
 });
 
 scenario(
