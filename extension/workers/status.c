@@ -11,6 +11,7 @@
 #if PG_VERSION_NUM >= 150000
 #include "access/xlogrecovery.h"
 #endif
+#include "catalog/pg_collation.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "postmaster/bgwriter.h"
@@ -20,6 +21,7 @@
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
 #include "storage/proc.h"
+#include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
@@ -34,6 +36,12 @@
 #include "wal/send_guard.h"
 #include "wal/slot_lookup.h"
 #include "workers/status.h"
+
+/* With USE_ICU, this header needs those of ICU, which a server's development package need not bring. */
+#pragma push_macro("USE_ICU")
+#undef USE_ICU
+#include "utils/pg_locale.h"
+#pragma pop_macro("USE_ICU")
 
 /* As microseconds since the Unix epoch; omitted if not set. */
 static void
@@ -232,6 +240,29 @@ append_settings(StringInfo json)
 	appendStringInfoChar(json, '}');
 }
 
+/*
+ * The versions of the collation libraries that the postmaster has loaded. The C library has one version for all locales. ICU's
+ * version of a language with rules of its own, such as Swedish, covers both the common order and the languages' data.
+ */
+static void
+append_collations(StringInfo json)
+{
+	json_open(json, "collations", '{');
+#ifdef __GLIBC__
+	json_append_text(json, "libc", get_collation_actual_version(COLLPROVIDER_LIBC, "sv_SE"));
+#endif
+#ifdef USE_ICU
+	{
+		static NameData icu;
+
+		if (NameStr(icu)[0] == '\0')
+			namestrcpy(&icu, get_collation_actual_version(COLLPROVIDER_ICU, "sv"));
+		json_append_text(json, "icu", NameStr(icu));
+	}
+#endif
+	appendStringInfoChar(json, '}');
+}
+
 void
 pg_replica_append_status(StringInfo json)
 {
@@ -253,5 +284,6 @@ pg_replica_append_status(StringInfo json)
 	pg_replica_append_damaged_wal(json);
 	pg_replica_append_lapse_stats(json);
 	append_settings(json);
+	append_collations(json);
 	appendStringInfoChar(json, '}');
 }

@@ -5,6 +5,7 @@ import { adoption } from "./adoption.js";
 import { advice } from "./advice.js";
 import { archiveAheadOfSuccessor, restartAfterShortage, timelineBetweenTenures } from "./archive.js";
 import { backupAfterFailover, backupOutlivesAgent } from "./backups.js";
+import { choices } from "./choice.js";
 import { crashBeforeReload, missedValidation } from "./configuration.js";
 import { shortDrains } from "./drains.js";
 import { exitBeforePromotion } from "./exit-notice.js";
@@ -137,6 +138,7 @@ export const scenarios: readonly Scenario[] = [
   ...returns,
   ...lifecycles,
   ...sickNodes,
+  ...choices,
   ...addresses,
   undialedLeader,
   strandedPrimary,

@@ -35,6 +35,7 @@ import { healStall, startServerFaults } from "../faults/cluster/servers.js";
 import { startSiteFaults } from "../faults/cluster/sites.js";
 import { Swaps } from "../faults/cluster/swaps.js";
 import { startDrains, withWaits } from "../faults/cluster/switchovers.js";
+import { acceptOtherOrder, startSystemUpgrades } from "../faults/cluster/systems.js";
 import { startUpdates } from "../faults/cluster/updates.js";
 import { healWalLoss, startWalLoss } from "../faults/cluster/wal-loss.js";
 import { AgentProcess } from "../world/agent/agent-process.js";
@@ -130,6 +131,7 @@ export class AgentLayer implements Layer, AgentRunner {
     startGenerations(cluster);
     startRotations(cluster);
     startWalLoss(cluster);
+    startSystemUpgrades(cluster);
     return cluster.truth.clusterId === "" ? null : encodeState(cluster.truth);
   }
 
@@ -310,6 +312,7 @@ export class AgentLayer implements Layer, AgentRunner {
     if (process === undefined || world.nowMs < this.#servedAtMs + 2 * world.knobs.leaseMs) return;
     this.#servedAtMs = world.nowMs;
     repair(this.cluster, this.disks, process);
+    acceptOtherOrder(this.cluster, process);
     endMaintenance(process);
     process.later(0, "resume", async () => {
       const outcome = await process.agent.components?.submit({ type: "pause", paused: false });

@@ -15,6 +15,7 @@ import {
   drawRotations,
   drawSites,
   drawSwaps,
+  drawSystemUpgrades,
   drawUnloggedRows,
   drawUpdates,
   drawWalLoss,
@@ -83,6 +84,8 @@ export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
     runsOperations: given === undefined && (options.stack === "features" || drawOperations(seed)),
     // A restart waits for some quiet seconds, which a shorter schedule would rarely have.
     ...(given === undefined && drawUpdates(seed) && { installsUpdates: true, faultsMs: 12_000 + 8 * knobs.leaseMs }),
+    // The models of a restore and of the second cluster have no operator who would accept another order.
+    upgradesSystems: given === undefined && swaps === null && !drawGenerations(seed) && drawSystemUpgrades(seed),
     hasUnloggedRows: given === undefined && drawUnloggedRows(seed),
     takesBackups: given === undefined && (options.stack === "features" || drawBackups(seed)),
     // The model has no second cluster that could follow a restore, and no operator who replaces the only restored copy.

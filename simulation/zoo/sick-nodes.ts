@@ -1,4 +1,5 @@
 /** Bugs that make an election or an operator wait for a sick node, or that go on without it too soon. */
+import { standbyWithoutSlotIsAhead, upgradedStandbysAreNotPromoted } from "../scenarios/choice.js";
 import {
   laggingStandbyIsAhead,
   operatorReplacesSlowPrimary,
@@ -8,6 +9,26 @@ import {
 import { bug, exposedBy, type Mutant } from "./mutant.js";
 
 export const sickNodes: readonly Mutant[] = [
+  exposedBy(
+    upgradedStandbysAreNotPromoted,
+    bug(
+      "other-collation-is-promoted",
+      "3",
+      "A node that sorts text differently is promoted like any other.",
+      "src/control/failover/collations.js",
+      { "collationDifference(input, id) !== null": "false" },
+    ),
+  ),
+  exposedBy(
+    standbyWithoutSlotIsAhead,
+    bug(
+      "slots-are-not-awaited",
+      "3",
+      "A standby that lacks a slot is promoted before the other has fetched its WAL.",
+      "src/control/failover/election/wait-for-fetch.js",
+      { "!losesSlots(input, chosen.node)": "true" },
+    ),
+  ),
   exposedBy(
     operatorReplacesSlowPrimary,
     bug(

@@ -16,6 +16,7 @@ import type { Retention } from "./retention/retention.js";
 import type { LoopLag } from "./runtime/loop-lag.js";
 import { AddressWatch } from "./server/address-watch.js";
 import { ArchivePermit } from "./server/archive-permit.js";
+import { CollationKeeper } from "./server/collations.js";
 import type { HealthMonitor } from "./server/health.js";
 import type { Hooks } from "./server/hooks.js";
 import { LastingHang } from "./server/lasting-hang.js";
@@ -74,6 +75,7 @@ export function attachedServer(
       },
     }),
     database: new DatabaseKeeper(withServer(env, { ...context, lease })),
+    collations: new CollationKeeper(withServer(env, { ...context, serverStatus })),
     nodeSaver: new NodeSaver({ ...context, saveNode, volumes }),
     successors: new SuccessorKeeper({ ...context, link, driver, gossipTable, slots, readBarrier, serverStatus }),
     archivePermit: new ArchivePermit(withServer(env, { ...context, lease })),

@@ -196,7 +196,7 @@ export class Jobs {
   scheduleServerJobs(volumes: Ticked, staging: Polled & JobOwner): void {
     const { periodic, optional } = this.#node;
     const { applier, drift, nodeSaver, files, database, smartStop, lostClients, successors } = optional;
-    const { retention, archivePermit, divergedWal, stalls, addresses } = optional;
+    const { retention, archivePermit, divergedWal, stalls, addresses, collations } = optional;
     const onServer = (everyMs: number, job: () => void, owner?: JobOwner) =>
       periodic.every(everyMs, this.#withServer(job), owner);
     onServer(1000, () => this.#node.health.regularMeasure());
@@ -206,6 +206,7 @@ export class Jobs {
     onServer(500, () => nodeSaver.run(tick), nodeSaver);
     onServer(1000, () => files.run(poll));
     onServer(1000, () => database.run(poll));
+    onServer(1000, () => collations.run(poll));
     onServer(1000, () => addresses.run(tick));
     onServer(2000, () => smartStop.run(poll));
     onServer(4000, () => lostClients.run(tick));

@@ -117,6 +117,7 @@ export class NodeReport {
       node.reconciler.walTaker.gossip(),
       node.optional.reachability.evidence((reachability) => reachability.gossip()),
       node.volumes.gossip(),
+      node.optional.collations.evidence((collations) => collations.gossip()),
       node.optional.successors.read((successors) => successors.gossip()),
     );
     node.router.sendGossip(Object.assign(gossip, node.health.gossip()));

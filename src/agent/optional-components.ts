@@ -92,6 +92,7 @@ export function optionalComponents(containment: Containment, node: Node) {
     addresses: contain("the watch on this host's addresses", () => node.attached?.addresses),
     applier: contain("the cluster configuration", () => node.attached?.applier),
     archivePermit: contain("the archiving of new timelines", () => node.attached?.archivePermit),
+    collations: contain("the comparison of collations", () => node.attached?.collations),
     database: contain("the upkeep of the agents' database", () => node.attached?.database),
     divergedWal: contain("the removal of diverged WAL", () => node.attached?.divergedWal),
     drift: contain("the comparison of settings", () => node.attached?.drift),

@@ -13,6 +13,7 @@ import { Configurator, type ServerContext } from "./config/configure.js";
 import type { DisabledLine } from "./config/rejected-lines.js";
 import { recreateStandbySignal } from "./config/standby-signal.js";
 import { ServerError } from "./errors.js";
+import { findUnusedLibraries } from "./observe/collations.js";
 import { Observer } from "./observe/observe.js";
 import { ServerStallProbes } from "./observe/stall-probes.js";
 import { follow, followViaConfigFile } from "./replication/follow.js";
@@ -189,6 +190,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     holdTransactions: (ms) => access.holdTransactions(ms),
     openTransactions: () => openTransactions(access.sql),
     describeUnlogged: (databaseOid, paths) => describeUnlogged(access, databaseOid, paths),
+    findUnusedLibraries: (libraries) => findUnusedLibraries(access, libraries),
     countCommits: (piece, deadlineMs) => countCommits(options, piece, deadlineMs),
     unflushedToken: () => readUnflushedToken(stateDir),
     relaxedToken: () => readRelaxedToken(stateDir),

@@ -1,6 +1,7 @@
 /** What the agent learns from one poll of its server. */
-import type { CollationVersions } from "../control/peers/gossip.js";
+
 import type { DamagedWal } from "../control/server/damaged-wal.js";
+import type { CollationVersions } from "../control/values/collations.js";
 import type { Lapses } from "../control/values/lapses.js";
 import type { Lsn } from "../control/values/lsn.js";
 import type { Token } from "../control/values/token.js";

@@ -97,6 +97,8 @@ export interface LocalServer {
   probeCommit(markerKey: string, leastDeadlineMs?: number): Promise<void>;
   /** Looks up the unlogged relations that have these files, in the catalogs of one database. */
   describeUnlogged(databaseOid: number, paths: readonly string[]): Promise<readonly UnloggedRelation[]>;
+  /** See observe/collations.ts. Absent in the simulator, whose indexes use every library. */
+  findUnusedLibraries?(libraries: readonly string[]): Promise<readonly string[]>;
   /** The volumes that hold tables but no WAL. Absent on a node without a server. */
   tableVolumes?(): Promise<readonly TestableVolume[]>;
   /** Resolves when the postmaster has answered a new connection, in whatever state the server is. */

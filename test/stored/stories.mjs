@@ -248,6 +248,8 @@ export function* primaryCluster(release) {
   state = yield* retention(yield* settings(yield* membership()));
   // This cluster is upgraded to protocol 6, and the other one begins with it.
   yield { type: "raiseProtocol", protocol: 6, members: state.members.map(({ id }) => id) };
+  if (release.isAtLeast("0.11.0"))
+    yield { type: "recordCollations", token: state.current, collations: { libc: "2.36" } };
   state = yield* switchovers(state);
   if (release.isAtLeast("0.4.0")) {
     yield* restartsAndRotations(release, state);

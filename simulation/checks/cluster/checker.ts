@@ -20,6 +20,7 @@ import type { Server } from "../../world/postgres/server.js";
 import { commonEnd, fromLsn, holds, markerAt } from "../../world/postgres/wal.js";
 import type { Observed } from "../promise/commits.js";
 import { BackupChecks } from "./backups.js";
+import { CollationChecks } from "./collations.js";
 import { CrashChecks } from "./crashes.js";
 import { CredentialChecks } from "./credentials.js";
 import { GenerationChecks } from "./generations.js";
@@ -63,6 +64,7 @@ export class Checker implements ClusterObserver {
   readonly #votes = new VoteChecks();
   readonly #subscriptions = new SubscriptionChecks();
   readonly #lag: LagChecks;
+  readonly #collations: CollationChecks;
   #firstPrimary = 0;
   acknowledgedSinceHeal = 0;
 
@@ -70,6 +72,7 @@ export class Checker implements ClusterObserver {
     this.#cluster = cluster;
     this.crashes = new CrashChecks(cluster);
     this.#lag = new LagChecks(cluster);
+    this.#collations = new CollationChecks(cluster);
     this.promises = new Promises(cluster);
     this.backups = new BackupChecks(cluster);
     this.generations = new GenerationChecks(cluster);
@@ -209,6 +212,7 @@ export class Checker implements ClusterObserver {
     if (server.isLive()) this.generations.requireCurrent(server, "opens");
     this.swaps.opening(server);
     this.#checkOpening(server);
+    this.#collations.opening(server.id);
     this.streams.opening(server);
     this.retention.opening(server);
   }
@@ -284,6 +288,7 @@ export class Checker implements ClusterObserver {
     this.#votes.committed(state);
     this.#secondCopy.committed(command, state);
     this.#lag.committed(command, before);
+    this.#collations.committed(command, before);
     this.swaps.committed(before, state);
     this.backups.committed(command, before, state);
     this.operations.committed(command, before, state);

@@ -20,7 +20,7 @@ const owedForMs = 5000;
 /** The entries that change neither the candidates nor the rules of an election. */
 const routine: ReadonlySet<Command["type"]> = new Set([
   ...(["begin", "promote", "grant", "marked", "opened", "release", "loss", "handover", "cancelHandover"] as const),
-  ...(["permitRestart", "claimRestart", "recordSlots", "recordArchive", "notice"] as const),
+  ...(["permitRestart", "claimRestart", "recordSlots", "recordArchive", "recordCollations", "notice"] as const),
 ]);
 
 export class StreamChecks {

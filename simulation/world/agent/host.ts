@@ -27,6 +27,8 @@ import { type Copy, StagedData } from "./staged-data.js";
 /** How long `prepare` lets an agent vote before it tries a failed start again. */
 const retryStartMs = 15_000;
 
+export const firstLibc = "2.36";
+
 export class AgentHost extends Server<HostCluster> {
   config!: AgentConfig;
   meta: Meta | null = null;
@@ -35,6 +37,8 @@ export class AgentHost extends Server<HostCluster> {
   readonly stateFiles = new Map<string, string>();
   readonly primaryStart: PrimaryStart = new PrimaryStart(this);
   isIncomplete = false;
+  /** The version of the C library. It changes only while the machine is off. */
+  libc = firstLibc;
   primaryConninfo = "";
   /** The last role passed to `on_role_change`. */
   hookRole = "";

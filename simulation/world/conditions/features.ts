@@ -35,6 +35,7 @@ const absenceStream = 91;
 const backupStream = 100;
 const unloggedStream = 170;
 const inheritanceStream = 180;
+const systemStream = 190;
 const never = Number.POSITIVE_INFINITY;
 const policies: readonly QuorumPolicy[] = [
   { second_site: "preferred" },
@@ -79,6 +80,10 @@ export function drawOperations(seed: number): boolean {
 
 export function drawUpdates(seed: number): boolean {
   return new Random(seed, updateStream).chance(0.1);
+}
+
+export function drawSystemUpgrades(seed: number): boolean {
+  return new Random(seed, systemStream).chance(0.15);
 }
 
 export function drawUnloggedRows(seed: number): boolean {

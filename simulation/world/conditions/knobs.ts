@@ -52,6 +52,8 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     runsOperations: false,
     /** Package updates replace the programs of running servers. */
     installsUpdates: false,
+    /** Machines get a new operating system, whose C library sorts text differently. */
+    upgradesSystems: false,
     /** Unlogged tables have rows, so that a stop of the primary's service is taken for a restart. */
     hasUnloggedRows: false,
     /** Backups and verifications run on a schedule. */

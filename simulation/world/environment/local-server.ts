@@ -292,8 +292,9 @@ function observe(host: AgentHost): ServerObservation {
   const inRecovery = phase !== "primary";
   const primaryConninfo = host.conninfo === 0 ? "" : host.primaryConninfo;
   if (phase === "stopping") return unreachable("the database system is shutting down");
+  const collations = host.cluster.knobs.upgradesSystems ? { libc: host.libc } : {};
   if (!host.reachable) {
-    const seen = { ...unreachable("the database system is starting up", rejectingState), primaryConninfo };
+    const seen = { ...unreachable("the database system is starting up", rejectingState), primaryConninfo, collations };
     if (!host.isReplayIdle) return seen;
     const endLsn = toLsn(host.replayed);
     if (!host.isShort) return { ...seen, inRecovery, replayDone, replayLsn: endLsn, timeline };
@@ -313,6 +314,7 @@ function observe(host: AgentHost): ServerObservation {
     why: null,
     inRecovery,
     timeline,
+    collations,
     replayDone,
     isAtAbandonedSwitch:
       replayDone &&

@@ -45,7 +45,7 @@ export function modelSlotAccess(cluster: Cluster, process: Process): SlotAccess 
           replicatedLsn: inRecovery ? null : toLsn(replicatedOn(host)),
           timeline: host.timeline,
           segmentBytes: segmentSize,
-          capacity: 64,
+          capacity: retained.capacity,
           keepLimitMb: -1,
           removedLsn: null,
           isArchiving: true,

@@ -53,6 +53,8 @@ export function replicatedOn(server: SlotOwner, audience: "forConsumers" | "forP
 
 export class Retained {
   readonly slots = new Map<string, LocalSlot>();
+  /** `max_replication_slots` */
+  capacity = 64;
   walStart = 0;
   /** True once the agent has advanced the WAL guard with an archive record. No WAL is removed before that. */
   isGuarded = false;

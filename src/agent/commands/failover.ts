@@ -22,7 +22,7 @@ import {
 } from "../requests/context.js";
 import { expectedPrimary, flag, nodeArg, stepArg } from "../requests/schemas.js";
 import { waitUntil } from "../runtime/clock.js";
-import { requireSafeSwitchover } from "./preflight.js";
+import { requireSafeSwitchover, requireSuccessor } from "./preflight.js";
 import { moveStandbyLeader, type StandbyNode } from "./standby.js";
 import { drainArgs, startSwitchover } from "./switchover.js";
 import { protectUnloggedRows } from "./unlogged.js";
@@ -211,6 +211,7 @@ async function replaceOpenPrimary(
     await startSwitchover(context, current, chosen, args, protection);
     return started(chosen);
   }
+  if (target === null) requireSuccessor(context, holder);
   const isPrimarySlow = node.gossip.get(holder)?.gossip.facts?.isSlow === true;
   if (needsCleanShutdown(node, context, target, isPrimarySlow)) {
     await startSwitchover(context, current, target, args);

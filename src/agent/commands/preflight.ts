@@ -7,7 +7,6 @@ import { completeFindings } from "../../control/diagnosis/older-releases.js";
 import type { Member } from "../../control/state/member.js";
 import { byPreference, isElectable, memberById } from "../../control/state/queries.js";
 import { blockerOf, describeFinding, type Finding, factsOf, unchecked } from "../../control/values/findings.js";
-import type { MemberView } from "../../control/view/node-view.js";
 import type { NodeId } from "../../raft/types.js";
 import { parseFindings } from "../../transport/schemas.js";
 import { CommandError } from "../errors.js";
@@ -76,8 +75,8 @@ export async function requireRestartable(context: CommandContext, member: Member
 
 /**
  * @param target null if the election may choose any standby, in which case all of them must pass
- * @param isForced true if the operator accepts a candidate with another collation version, or one that a pooler cannot use
- * @returns `target`, or the node to name instead of null, so that the election cannot choose one whose data differs
+ * @param isForced true if the operator accepts a `target` with another collation version, or a candidate that a pooler cannot use
+ * @returns `target`, or the node to name instead of null, so that the election cannot choose one whose data or collations differ
  * @throws CommandError if the primary could not come back as a standby, or its successor could not accept writes
  */
 export async function requireSafeSwitchover(
@@ -110,7 +109,8 @@ export async function requireSafeSwitchover(
   // until some candidate has replayed its checkpoint.
   const isDown = (member: Member) => findings.get(member)?.some((finding) => finding.facts?.isUnchecked);
   const running = candidates.filter((member) => !isDown(member));
-  const differs = (member: Member) => factsOf(findings.get(member) ?? []).differs === true;
+  const differs = (member: Member) =>
+    factsOf(findings.get(member) ?? []).differs === true || collationMismatch(context, member) !== undefined;
   const isInSet = ({ id }: Member) => Number(syncIds.includes(id));
   const [instead] = running
     .filter((member) => running.some(differs) && !differs(member))
@@ -121,7 +121,7 @@ export async function requireSafeSwitchover(
     refuseIf(candidate, blockerOf(findings.get(candidate), "switchover"), alternative);
     refuseIf(candidate, blockerOf(findings.get(candidate), "slots"), alternative);
     refuseIf(primary, login(primary), alternative);
-    if (!isForced) requireSameCollation(viewOf(context, candidate));
+    if (!isForced || target === null) requireSameCollation(context, candidate);
     if (!isForced) requirePoolersFollow(findings.get(primary), candidate);
     const able = syncSet.filter(
       (member) => member !== candidate && context.isAlive(member.id) && login(member) === undefined,
@@ -173,15 +173,25 @@ function refuseIf({ name }: Member, finding: Finding | undefined, alternative = 
   throw new CommandError("not-ready", message, `${details}${fix}${alternative}`);
 }
 
-// A planned switchover to a node that sorts text differently needs the operator's consent.
+function collationMismatch(context: CommandContext, member: Member): Finding | undefined {
+  return viewOf(context, member)?.mismatches?.find(({ facts }) => facts?.sortsDifferently);
+}
 
-/** @throws CommandError if the candidate's collation version differs from the primary's */
-function requireSameCollation(candidate: MemberView | undefined): void {
-  const mismatch = candidate?.mismatches?.find(({ facts }) => facts?.sortsDifferently);
+/** @throws CommandError if the candidate sorts text differently, which needs the operator's consent */
+function requireSameCollation(context: CommandContext, candidate: Member): void {
+  const mismatch = collationMismatch(context, candidate);
   if (mismatch === undefined) return;
+  const command = `pg_replica switchover --candidate ${candidate.name} --force`;
   throw new CommandError(
     "not-ready",
     mismatch.problem,
-    'Name another candidate, or run "pg_replica switchover --force" and then rebuild those indexes.',
+    `Name another candidate, or run "${command}" and then rebuild those indexes.`,
   );
+}
+
+/** @throws CommandError if all standbys that may be promoted sort text differently, so that no election would choose one */
+export function requireSuccessor(context: CommandContext, primary: NodeId): void {
+  const standbys = context.state().members.filter((member) => member.id !== primary && isElectable(member));
+  if (standbys.some((member) => collationMismatch(context, member) === undefined)) return;
+  for (const member of standbys) requireSameCollation(context, member);
 }

@@ -123,6 +123,7 @@ export class Pledger {
     const state = this.#options.state();
     const from = state.phase.kind === "recruit" ? state.phase.from : null;
     const followable = from === null ? null : lastFollowable(state, from);
+    const collations = serverMonitor.last?.collations ?? {};
     const position = {
       kind: "position" as const,
       token: result.markerToken,
@@ -135,6 +136,7 @@ export class Pledger {
       ...(result.damagedUpTo && { damagedUpTo: result.damagedUpTo }),
       ...(result.dataCheck && { dataCheck: result.dataCheck }),
       ...this.#unopenedPart(result),
+      ...(Object.keys(collations).length > 0 && { collations }),
       pledgeMs: result.pledgeMs,
     };
     const isRejoining = record.rejoinUnder(result.markerToken) !== null;

@@ -5,6 +5,7 @@
  */
 
 import { describeError } from "../../control/errors.js";
+import { yieldsToOthers } from "../../control/failover/handicap.js";
 import { leaseTimings, longestLeaseMs } from "../../control/failover/lease.js";
 import { chainOf } from "../../control/failover/lineage/lineage.js";
 import type { Gossip, WalBound, WalOffer } from "../../control/peers/gossip.js";
@@ -123,13 +124,15 @@ export class WalBoundReporter {
     return offer && { bound: { election, token: offer.token, timeline: offer.timeline, lsn: offer.endLsn }, offer };
   }
 
-  /** True if this node cannot be chosen, and the election may be waiting because no restarted node has as much WAL. */
+  /** True if this node cannot or should not be chosen, and the election may be waiting for another to have as much WAL. */
   #mayHoldUp(election: Token): boolean {
-    const { state, selfId, pledger, clock } = this.#options;
+    const { state, selfId, pledger, clock, gossip } = this.#options;
     const { inForce, members } = state().durability;
     const reported = pledger.positionFor(election);
     const isStuck = clock.now() - (this.#election?.sinceMs ?? clock.now()) >= stuckElectionMs;
-    if (reported === null || !isStuck) return false;
+    if (reported === null) return false;
+    if (yieldsToOthers({ state: state(), gossip, now: clock.now() }, selfId)) return true;
+    if (!isStuck) return false;
     return reported.dataCheck !== undefined || (inForce !== null && !members.includes(selfId));
   }
 

@@ -46,9 +46,10 @@ export class GossipTable {
     this.#heard.set(id, { ...heard, reached, unbrokenSinceMs });
   }
 
-  /** A node whose server is down reports no collations, but an election compares its candidates with the last primary's. */
+  /** A node whose server is down reports no collations, but those of the last primary may still be needed (`indexCollations`). */
   #withCollations(id: NodeId, gossip: Gossip): Gossip {
-    const collations = gossip.role === "stopped" ? this.#heard.get(id)?.gossip.collations : undefined;
+    const isUnknown = gossip.role === "stopped" && Object.keys(gossip.collations ?? {}).length === 0;
+    const collations = isUnknown ? this.#heard.get(id)?.gossip.collations : undefined;
     return collations === undefined ? gossip : { ...gossip, collations };
   }
 

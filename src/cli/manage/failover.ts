@@ -57,6 +57,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   if (!planned) warnOfLongReplay(before, options.candidate, terminal);
   if (planned) warnOfSlowPrimary(before, terminal);
   const loss = planned && !options.hasWarned ? await warnOfUnloggedData(agent, terminal) : "";
+  const order = warnOfCollations(before, options.candidate, terminal);
   const place = ` (in cluster ${before.clusterId ?? "?"})`;
   const args = {
     target: options.candidate,
@@ -68,7 +69,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
     allow_data_loss: options.allowDataLoss,
   };
   if (options.dryRun) await dryRun(agent, "failover", args);
-  if (!(await isAgreed(terminal, what + loss, options, place))) return;
+  if (!(await isAgreed(terminal, what + loss + order, options, place))) return;
   const asked = async () => (await readView(agent)).history.some((entry) => isRequest(entry, before));
   const started = await propose(agent, "failover", args, { deadlineMs: options.deadlineMs, terminal, isDone: asked });
   terminal.note(String(started));
@@ -80,6 +81,16 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
     terminal.note(`${options.candidate} could not take over in time; when it has caught up, run "${move}"`);
   }
   terminal.print(`${after.primary} is the primary`);
+}
+
+/** Returns what to add to the question. Naming such a candidate is the consent that an election needs. */
+function warnOfCollations({ members }: NodeView, candidate: string | null, terminal: Terminal): string {
+  const mismatch = members
+    .find(({ name }) => name === candidate)
+    ?.mismatches?.find(({ facts }) => facts?.sortsDifferently);
+  if (mismatch === undefined) return "";
+  terminal.note(printable(`warning: ${mismatch.problem}`));
+  return ", accepting that indexes on text may be wrong";
 }
 
 function warnOfSlowPrimary(view: NodeView, terminal: Terminal): void {

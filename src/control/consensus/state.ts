@@ -15,6 +15,7 @@ import {
   promotedIn,
   settleSetChange,
 } from "../durability/rules.js";
+import { recordCollations } from "../failover/collations.js";
 import { loss, withLoss } from "../failover/lineage/loss.js";
 import { cancelSchedule, followSchedule, scheduleSwitchover, startScheduled } from "../failover/schedule.js";
 import { commitGeneration, leaseEnded, refuseWhileStopped, stopCluster } from "../generation/apply.js";
@@ -166,6 +167,8 @@ function dispatch(state: ControlState, command: Command, place: Place): Applied 
       return recordSlots(state, command, place);
     case "recordArchive":
       return recordArchive(state, command);
+    case "recordCollations":
+      return recordCollations(state, command);
     case "settleLease":
       return settleLease(state, command);
     case "amendRecruit":

@@ -27,11 +27,18 @@ export interface ElectionFacts {
 export type ViewWithFacts = NodeView & { readonly election?: ElectionFacts };
 
 export function electionFacts(state: ControlState, gossip: HeardGossip, nowMs: Millis): ElectionFacts {
-  const { leaseMs, members, current, promotions, lastGranted, released, durability, origin, generation } = state;
+  const { leaseMs, members, current, promotions, lastGranted, released, durability, origin, generation, collations } =
+    state;
   const unused = ["config", ...stateFeatures.parts.map(({ gossipField }) => gossipField)];
   const known = { leaseMs, members, current, promotions, lastGranted, released, durability };
   return {
-    state: { ...emptyControlState(), ...known, ...(origin && { origin }), ...(generation && { generation }) },
+    state: {
+      ...emptyControlState(),
+      ...known,
+      ...(origin && { origin }),
+      ...(generation && { generation }),
+      ...(collations && { collations }),
+    },
     heard: [...gossip.values()].map(({ gossip: reported, ...rest }) => ({
       ...rest,
       gossip: Object.fromEntries(

@@ -1,16 +1,15 @@
 /** Builds the member views from the committed members, the Raft status and the latest gossip. */
 
 import type { Millis, NodeId, Status } from "../../raft/types.js";
+import { collationDifference } from "../failover/collations.js";
 import { getsNothing } from "../failover/quorum/set-change.js";
 import { upstreamPosition } from "../failover/standby-leader.js";
-import type { CollationVersions, ConfigStatus, Gossip } from "../peers/gossip.js";
-import { differingLibraries } from "../peers/gossip.js";
+import type { ConfigStatus, Gossip } from "../peers/gossip.js";
 import { type Heard, type HeardGossip, writtenUnder } from "../peers/heard.js";
 import { lastingLagBytes } from "../peers/lasting-lag.js";
 import type { ControlState } from "../state/control-state.js";
 import type { Member } from "../state/member.js";
 import { currentHolder } from "../state/queries.js";
-import { architectureKey } from "../values/architecture.js";
 import { describeFinding, type Finding, findingOf, isProblem, warning } from "../values/findings.js";
 import type { Lsn } from "../values/lsn.js";
 import { lsnDifference } from "../values/lsn.js";
@@ -86,7 +85,7 @@ function memberView(
     ...(isSilent || reported?.config === undefined ? {} : { config: withoutDigest(reported.config) }),
     ...problemsOf(member.name, isSilent ? undefined : reported?.readiness?.findings, {
       address: addressProblem(member, state.members),
-      collation: collationProblem(reported?.collations, primary?.gossip.collations),
+      collation: collationProblem(state, gossip, member),
       streaming: isStreaming ? streamingProblem(state, heard, now) : null,
       clock: clockProblem(heard, primary),
       generation: isSilent || reported?.held === undefined ? null : `keeps its server down: ${reported.held}`,
@@ -144,19 +143,10 @@ function acknowledges({ durability }: ControlState, id: NodeId): boolean {
   return durability.inForce !== null && (durability.target ?? durability).members.includes(id);
 }
 
-/**
- * Text indexes are ordered by the primary's collation library. A node with another version stays electable, because
- * operating system upgrades pass through this state, and in quorum mode it may be the only node with every commit.
- */
-function collationProblem(own: CollationVersions | undefined, primary: CollationVersions | undefined): string | null {
-  if (own === undefined || primary === undefined) return null;
-  const other = differingLibraries(own, primary);
-  if (other.length === 0) return null;
-  if (other.includes(architectureKey)) {
-    return `has the architecture ${own[architectureKey]} and not ${primary[architectureKey]} as the primary does: as primary it would need a REINDEX of indexes over text`;
-  }
-  const differences = other.map((library) => `${library} ${own[library]} and not ${primary[library]}`).join(", ");
-  return `sorts text by ${differences} as the primary does: as primary it would need a REINDEX of indexes over text`;
+/** The primary is left out, because it is about to record its own versions. */
+function collationProblem(state: ControlState, gossip: HeardGossip, { id }: Member): string | null {
+  const difference = gossip.get(id)?.gossip.role === "primary" ? null : collationDifference({ state, gossip }, id);
+  return difference && `${difference} as the primary does: as primary it would need a REINDEX of indexes over text`;
 }
 
 /** The leader stops counting on such a standby before the standby reports the stall itself. This says why meanwhile. */

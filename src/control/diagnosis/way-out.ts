@@ -160,6 +160,9 @@ function lastResort({ syncSet }: NodeView, standbys: readonly MemberView[], isCh
   const candidates = standbys.filter((member) => whyNotPromoted(member) === null && counts(member));
   if (candidates.length === 0) return "No running standby can be promoted, even with a loss of data.";
   const consent = "To go on at the risk of losing commits, run";
+  const differing = candidates.filter(({ mismatches }) => mismatches?.some(({ facts }) => facts?.sortsDifferently));
+  if (!isChosen && differing.length === candidates.length)
+    return `To go on although indexes on text may then be wrong, run "pg_replica failover --candidate NODE" for ${namesOf(differing, " or ")}, and rebuild them.`;
   if (!isChosen) return `${consent} "pg_replica failover --allow-data-loss".`;
   return `${consent} "pg_replica failover --candidate NODE --allow-data-loss" for ${namesOf(candidates, " or ")}.`;
 }

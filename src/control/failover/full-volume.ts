@@ -5,7 +5,8 @@
 
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { Member } from "../state/member.js";
-import { byPreference, currentHolder, isElectable } from "../state/queries.js";
+import { byPreference, currentHolder } from "../state/queries.js";
+import { mayTakeOver } from "./collations.js";
 import type { LeaderInput } from "./decisions.js";
 import { mayHolderResume } from "./holder.js";
 import { heardWithin } from "./presence.js";
@@ -41,7 +42,7 @@ export function afterFullVolume(input: LeaderInput): AfterFullVolume | null {
   if (state.handover !== null) return null;
   if (now - shortage.atMs > restartMs || !heardWithin(input, holder, Math.max(silenceMs, state.leaseMs))) return null;
   const isCandidate = (member: Member) =>
-    member.id !== holder && isElectable(member) && heardWithin(input, member.id, state.leaseMs);
+    member.id !== holder && mayTakeOver(input, member) && heardWithin(input, member.id, state.leaseMs);
   const candidates = state.members.filter(isCandidate).sort((a, b) => byPreference(state, a, b));
   const lacking = candidates.find(({ id }) => lacksRetained(input, id));
   if (lacking === undefined) return null;

@@ -1,33 +1,32 @@
 /** Judges from gossip which nodes would make a poor primary. An election chooses them last. */
 
+import type { NodeId } from "../../raft/types.js";
 import { hasSet } from "../durability/rules.js";
 import type { Gossip } from "../peers/gossip.js";
-import { differingLibraries } from "../peers/gossip.js";
 import type { Member } from "../state/member.js";
 import { failsToFollow, findsPortClosed } from "../values/node-facts.js";
 import { byOrder } from "../values/order.js";
+import { mayTakeOver, sortsDifferently } from "./collations.js";
 import type { LeaderInput } from "./decisions.js";
 import { heardWithin } from "./presence.js";
 
 type Input = Pick<LeaderInput, "state" | "gossip" | "now">;
 
-/** With another collation, the node's text indexes would be invalid. An unfit node is not expected to serve as the primary. */
-export type Handicap = "fit" | "other-collation" | "unfit";
+/** An unfit node is not expected to serve as the primary. One with another collation needs an operator's decision. */
+export type Handicap = "fit" | "unfit" | "other-collation";
 
 /** The smaller handicap comes first. */
-export const compareHandicaps = byOrder<Handicap>("fit", "other-collation", "unfit");
+export const compareHandicaps = byOrder<Handicap>("fit", "unfit", "other-collation");
 
 export function handicapOf(input: Input, member: Member): Handicap {
-  return isOutOfReach(input, member) ? "unfit" : ownHandicapOf(input, member);
+  const own = ownHandicapOf(input, member);
+  return own === "fit" && isOutOfReach(input, member) ? "unfit" : own;
 }
 
 /** The part of the handicap that does not depend on which nodes can connect to this one. */
 export function ownHandicapOf(input: Omit<Input, "now">, member: Member): Handicap {
-  const reported = input.gossip.get(member.id)?.gossip;
-  if (reported?.facts?.cannotBePromoted) return "unfit";
-  const own = reported?.collations ?? {};
-  const primary = lastPrimaryOf(input)?.collations ?? {};
-  return differingLibraries(own, primary).length > 0 ? "other-collation" : "fit";
+  if (sortsDifferently(input, member.id)) return "other-collation";
+  return input.gossip.get(member.id)?.gossip.facts?.cannotBePromoted ? "unfit" : "fit";
 }
 
 /**
@@ -35,7 +34,8 @@ export function ownHandicapOf(input: Omit<Input, "now">, member: Member): Handic
  * standby's port, because the other standbys may confirm that it is closed only after the primary is lost.
  */
 export function expectedHandicapOf(input: Omit<Input, "now">, member: Member): Handicap {
-  return findsPortClosed(lastPrimaryOf(input)?.facts, member.id) ? "unfit" : ownHandicapOf(input, member);
+  const own = ownHandicapOf(input, member);
+  return own === "fit" && findsPortClosed(lastPrimaryOf(input)?.facts, member.id) ? "unfit" : own;
 }
 
 /**
@@ -45,6 +45,28 @@ export function expectedHandicapOf(input: Omit<Input, "now">, member: Member): H
 export function handicapWorthLossOf(input: Input, member: Member): Handicap {
   const isReliedOn = lastPrimaryOf(input)?.reliedOn?.includes(member.id) ?? true;
   return isReliedOn && ownHandicapOf(input, member) !== "unfit" ? "fit" : handicapOf(input, member);
+}
+
+/**
+ * True if the node's promotion would lose a replication slot. The last primary has the originals. This is no handicap, because a
+ * slot is not worth a commit.
+ */
+export function losesSlots({ state, gossip }: Omit<Input, "now">, id: NodeId): boolean {
+  return id !== state.lastGranted?.holder && gossip.get(id)?.gossip.facts?.losesSlots === true;
+}
+
+/** True for a running standby, other than the last primary, that could take over with every slot. */
+export function keepsSlots(input: Input, member: Member): boolean {
+  const { state, gossip } = input;
+  const { id } = member;
+  const isRunning = heardWithin(input, id, state.leaseMs) && gossip.get(id)?.gossip.role === "standby";
+  return isRunning && id !== state.lastGranted?.holder && mayTakeOver(input, member) && !losesSlots(input, id);
+}
+
+/** True if an election would rather have another node fetch this one's WAL than promote it. */
+export function yieldsToOthers(input: Input, id: NodeId): boolean {
+  if (sortsDifferently(input, id)) return true;
+  return losesSlots(input, id) && input.state.members.some((member) => keepsSlots(input, member));
 }
 
 function lastPrimaryOf({ state, gossip }: Omit<Input, "now">): Gossip | undefined {

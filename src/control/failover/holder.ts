@@ -17,6 +17,7 @@ import {
   unopenedPromotions,
 } from "../state/queries.js";
 import { tokensEqual } from "../values/token.js";
+import { mayTakeOver } from "./collations.js";
 import type { LeaderInput } from "./decisions.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
 import { electors, heardWithin, isActive, isRejoining, isStillReplaying, onlyVotes } from "./presence.js";
@@ -25,7 +26,7 @@ import { plannedLimitMs } from "./switchover.js";
 /** True if another node can be promoted. A failover that cannot finish would only stop the old primary. */
 export function hasAlternative(input: LeaderInput): boolean {
   const alive = aliveElectors(input);
-  if (!alive.some(isElectable)) return false;
+  if (!alive.some((member) => mayTakeOver(input, member))) return false;
   const { durability } = input.state;
   return !hasSet(durability) || alive.length >= neededPositions(durability);
 }

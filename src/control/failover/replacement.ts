@@ -1,11 +1,13 @@
 /** Whether a failover could succeed if a live but unresponsive primary gave up its lease. */
+
 import type { Millis, NodeId } from "../../raft/types.js";
 import { hasSet, neededPositions } from "../durability/rules.js";
 import type { Gossip } from "../peers/gossip.js";
 import type { HeardGossip } from "../peers/heard.js";
 import type { ControlState } from "../state/control-state.js";
-import { isElectable, majorityOf } from "../state/queries.js";
+import { majorityOf, memberById } from "../state/queries.js";
 import { tokensEqual } from "../values/token.js";
+import { mayTakeOver } from "./collations.js";
 import { judgeLag, type LagLimits, primaryEnd } from "./lag.js";
 
 export interface ReplacementInput extends LagLimits {
@@ -40,7 +42,7 @@ export function whyNoReplacement(input: ReplacementInput): string | null {
     ({ id, role, token }) =>
       id !== selfId && electors.includes(id) && role === "standby" && tokensEqual(token, state.current),
   );
-  const eligible = standbys.filter(({ id }) => isElectable(state.members.find((member) => member.id === id)));
+  const eligible = standbys.filter(({ id }) => mayTakeOver(input, memberById(state, id)));
   if (eligible.length === 0) return "no standby is eligible for promotion";
 
   const candidates = eligible.filter(canWrite);

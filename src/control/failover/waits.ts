@@ -3,15 +3,9 @@
 import type { Millis, NodeId } from "../../raft/types.js";
 import { describeSet, hasSet, neededPositions } from "../durability/rules.js";
 import type { Recruit } from "../state/promotion.js";
-import {
-  currentHolder,
-  describeUnelectable,
-  isReleased,
-  nodeName,
-  promotionOf,
-  unclaimedPermit,
-} from "../state/queries.js";
+import { currentHolder, isReleased, nodeName, promotionOf, unclaimedPermit } from "../state/queries.js";
 import { tokensEqual } from "../values/token.js";
+import { describeObstacles } from "./collations.js";
 import type { LeaderInput } from "./decisions.js";
 import { elect } from "./election/elect.js";
 import { afterFullVolume } from "./full-volume.js";
@@ -112,7 +106,7 @@ function whyNobodyElse(input: LeaderInput): string {
   if (alive.length < needed) {
     return `a failover needs ${needed} of the synchronous standbys, and can reach ${alive.length}`;
   }
-  return alive.length === 0 ? "no other data node is available" : describeUnelectable(alive);
+  return alive.length === 0 ? "no other data node is available" : describeObstacles(input, alive);
 }
 
 function acknowledgers(input: LeaderInput): string {

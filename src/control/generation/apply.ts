@@ -74,7 +74,7 @@ export function commitGeneration(state: ControlState, command: CommandOf<"commit
   }
   const token = tokenAt(state, place);
   const first = { token, parent: null, holder: opener, timeline, forkLsn, hasOpened: true };
-  const { stop: _stop, scheduled: _scheduled, archive, slots, durability, ...kept } = state;
+  const { stop: _stop, scheduled: _scheduled, collations: _collations, archive, slots, durability, ...kept } = state;
   const next: ControlState = {
     ...kept,
     systemIdentifier,

@@ -43,6 +43,8 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
   // Drop the restart permit, because the lost majority may have committed a claim that this node has not seen.
   const {
     restartPermit: _,
+    // The operator has chosen this node, however it sorts text.
+    collations: _collations,
     unapplied: _unapplied,
     ...kept
   } = stateFeatures.parts.reduce(

@@ -3,6 +3,7 @@
 import * as v from "valibot";
 import { modeSchema } from "../state/durability.js";
 import { scheduledRestartSchema } from "../state/planned.js";
+import { collationsSchema } from "../values/collations.js";
 import type { Finding } from "../values/findings.js";
 import { flagNames, type NodeFacts } from "../values/node-facts.js";
 import * as s from "../values/schema.js";
@@ -42,13 +43,6 @@ const switchoverSchema = s.openObject({
   draining: v.boolean(),
 });
 export type SwitchoverProgress = s.Infer<typeof switchoverSchema>;
-
-/**
- * Maps each collation library in use ("libc", "ICU") to its version on this node, and `architectureKey` to its CPU if
- * indexes depend on that. Empty if unknown.
- */
-const collationsSchema = s.record(s.longText);
-export type CollationVersions = s.Infer<typeof collationsSchema>;
 
 /** A replication slot that pg_replica does not manage, and that stays on its server when the primary changes. */
 const foreignSlotSchema = s.openObject({
@@ -257,6 +251,8 @@ export const coreGossipSchema = s.openObject({
   task: s.optional(s.longText),
   /** Absent if not reported. */
   collations: s.optional(collationsSchema),
+  /** From a standby: libraries among `collations` on which it has found no index to depend. Absent before 0.11.0. */
+  unusedLibraries: s.optional(s.list(s.longText)),
   /** Absent before the first check. */
   readiness: s.optional(s.openObject({ findings: findingsSchema, hbaRevision: s.counter })),
   /** Present with `readiness`. Decisions read these, and never its findings. */
@@ -292,8 +288,3 @@ export const coreGossipSchema = s.openObject({
   youReached: s.optional(reachedSchema),
 });
 export type CoreGossip = s.Infer<typeof coreGossipSchema>;
-
-/** Returns the libraries that both nodes have, in different versions. */
-export function differingLibraries(own: CollationVersions, other: CollationVersions): string[] {
-  return Object.keys(own).filter((library) => library in other && own[library] !== other[library]);
-}

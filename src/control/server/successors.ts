@@ -117,7 +117,7 @@ export function successorsOf(input: SuccessorInput, pursuits: ReadonlyMap<NodeId
     .map(([id]) => id);
   const electable = otherDataVoters(input).filter(isElectable);
   const current = electable.filter(({ id }) => pursuits.get(id)?.isLate === false);
-  const tolerated = current.map(input.handicapOf).sort(compareHandicaps)[0] ?? "unfit";
+  const tolerated = current.map(input.handicapOf).sort(compareHandicaps)[0] ?? "other-collation";
   const candidates = electable.filter((member) => compareHandicaps(input.handicapOf(member), tolerated) <= 0);
   const members = keepingUp.filter((id) => candidates.some((member) => member.id === id)).slice(0, maxSuccessors);
   const quorum = electionQuorum(input, candidates.length);

@@ -38,7 +38,7 @@ export function asStandbyCluster(
   upstream: Upstream,
   handedOver?: StandbyCluster["handedOver"],
 ): ControlState {
-  const { origin: _o, scheduled: _s, restartPermit: _r, slots: _l, archive: _a, ...kept } = state;
+  const { origin: _o, scheduled: _s, restartPermit: _r, slots: _l, archive: _a, collations: _c, ...kept } = state;
   const token = tokenAt(state, place);
   return {
     ...kept,

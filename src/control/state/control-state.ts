@@ -1,6 +1,7 @@
 /** The replicated state. It is plain data, because snapshots store it as JSON. */
 
 import * as v from "valibot";
+import { collationsSchema } from "../values/collations.js";
 import * as s from "../values/schema.js";
 import type { Token } from "../values/token.js";
 import { clusterConfigSchema } from "./config.js";
@@ -130,6 +131,8 @@ export const coreStateSchema = s.object({
   slots: s.optional(slotRecordSchema),
   /** Absent unless the primary has archive_mode = on. */
   archive: s.optional(archiveRecordSchema),
+  /** Those of the last primary that has recorded them, which it does from protocol 7 on. */
+  collations: s.optional(collationsSchema),
   /** The newest operations, oldest first. Absent until the first one starts. */
   operations: s.optional(s.list(operationSchema)),
   history: s.list(historyEntrySchema),

@@ -2,6 +2,7 @@
 
 import * as v from "valibot";
 import type { Millis } from "../../raft/types.js";
+import { collationsSchema } from "../values/collations.js";
 import * as s from "../values/schema.js";
 import { documentSchema } from "./config.js";
 import { factSchema } from "./control-state.js";
@@ -180,6 +181,8 @@ export const coreEntries = {
   /** From the holder of `token`. A non-empty `text` is added to the history. */
   recordSlots: { token: s.token, record: slotRecordSchema, text: s.text },
   recordArchive: { token: s.token, record: v.nullable(archiveRecordSchema) },
+  /** From the holder of `token`. Needs protocol 7. */
+  recordCollations: { token: s.token, collations: collationsSchema },
   /** The scheduled switchover is due. `missed` means that it is too late to start. */
   startScheduled: { from: s.token, missed: v.boolean() },
   pause: { paused: v.boolean() },

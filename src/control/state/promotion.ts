@@ -1,6 +1,7 @@
 /** Promotions, and the phases that lead to one. */
 
 import * as v from "valibot";
+import { collationsSchema } from "../values/collations.js";
 import * as s from "../values/schema.js";
 
 /** WAL that a replaced primary had written and its successor's history does not have. */
@@ -99,6 +100,8 @@ export const reportSchema = s.variant("kind", [
     dataCheck: s.optional(v.picklist(["pending", "ahead", "short"])),
     /** Where this node's WAL left the history of `token`, if the rest is from promotions of its own that never opened. */
     unopenedFrom: s.optional(s.openObject({ token: s.token, lsn: s.lsn })),
+    /** As in gossip. Absent before 0.11.0. */
+    collations: s.optional(collationsSchema),
     /** How long the pledge took. It writes to the disks that a promotion needs. */
     pledgeMs: s.optional(s.counter),
   }),

@@ -1,5 +1,7 @@
 /** How the agent reaches its own server: through shared memory and two background workers (`worker-access.ts`). */
+
 import type { DamagedWal } from "../../control/server/damaged-wal.js";
+import type { CollationVersions } from "../../control/values/collations.js";
 import type { Lapses } from "../../control/values/lapses.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import type { StandbyLimits } from "../formats/control-file.js";
@@ -52,8 +54,9 @@ export interface ServerStatus {
   readonly oldestCommitWaitMs?: number;
   readonly lapses?: Lapses;
   readonly senders: readonly WalSender[];
-  /** The library of 0.10.0 does not report this. */
+  /** The library of 0.10.0 reports neither this nor the next. */
   readonly damagedWal?: readonly DamagedWal[];
+  readonly collations?: CollationVersions;
   readonly limits: StandbyLimits;
   readonly settings: {
     /** May contain a password. */

@@ -1,8 +1,11 @@
 /** Observes the local server, whether it is a standby or a primary. */
 
 import { stat } from "node:fs/promises";
+import { machine } from "node:os";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
+import { architectureKey, architectureOf, firstPortableMajor } from "../../control/values/architecture.js";
+import type { CollationVersions } from "../../control/values/collations.js";
 import { compareLsn, type Lsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import type { ServerAccess, ServerStatus } from "../access/types.js";
@@ -97,6 +100,7 @@ export class Observer {
     return {
       ...unreachable("the database system is starting up", rejectingState),
       startup: { replayLsn, isFollowing, ...(receiver && { hasReceiver: true }) },
+      collations: collationsOf(status),
       postmasterStartTime: startedAtUs ? formatTimestamp(startedAtUs) : null,
     };
   }
@@ -136,7 +140,7 @@ export class Observer {
       waitsForArchive: this.#waitsForArchive(status),
       markerToken,
       pendingSettings: [...new Set([...pendingSettings, ...lowerThanPrimary])],
-      collations: this.#details.collations,
+      collations: collationsOf(status),
       postmasterStartTime: formatTimestamp(status.startedAtUs),
       checkpointTimeoutMs: settings.checkpointTimeoutMs,
       standbys: status.senders,
@@ -160,6 +164,12 @@ export class Observer {
     const currentAtMs = Math.max(this.#caughtUpAtMs, lastCommitAtUs / 1000);
     return currentAtMs === 0 ? null : Math.max(0, nowMs - currentAtMs) / 1000;
   }
+}
+
+const architecture = architectureOf(machine());
+
+function collationsOf({ collations, versionNum }: ServerStatus): CollationVersions {
+  return { ...collations, ...(versionNum < firstPortableMajor * 10_000 && { [architectureKey]: architecture }) };
 }
 
 function isRunningAsPrimary(pgdata: string): boolean {

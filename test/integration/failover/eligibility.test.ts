@@ -1,17 +1,20 @@
-// Which standby is promoted, depending on tags, lag and delayed replay.
+// Which standby is promoted, depending on tags, lag, delayed replay and collations.
 // @postgres 13 17
 // @long
 
 import assert from "node:assert/strict";
 import pg from "pg";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { asynchronous, useCluster } from "../../harness/scenario.js";
 import { onOneVersion } from "../../harness/versions.js";
 import { waitFor, waitForText } from "../../harness/wait.js";
+import { compilePreload } from "../../preload.js";
 import { knowsOf, leaveBehind, writtenBy } from "../../support/behind.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
-import { pgReplica } from "../../support/commands.js";
+import { withLibcCollation } from "../../support/collations.js";
+import { pgReplica, succeed } from "../../support/commands.js";
 import { blockHandover, crashWhenReplicated } from "../../support/crash.js";
 import { sessionEnded } from "../../support/expected-errors.js";
 import { freezeReceivers } from "../../support/freeze.js";
@@ -239,3 +242,43 @@ underLoad(
     await settle(load, "unreplicated");
   },
 );
+
+onOneVersion(scenario)("standbys that sort an index differently are promoted only by an operator", async (cluster) => {
+  const [primary, first, second] = await roles(cluster);
+  const LD_PRELOAD = compilePreload("lab/libc-version.c", cluster.directory);
+  const upgradeSystem = async (name: string) => {
+    await cluster.node(name).stopHost();
+    Object.assign(cluster.node(name).host, { environment: { LD_PRELOAD } });
+    cluster.node(name).startHost();
+    await cluster.waitForHealthy();
+  };
+  const doctor = async () => (await pgReplica(cluster, primary, "doctor")).out;
+  const differing = async (count: number) => {
+    const { members } = await cluster.node(primary).view();
+    return members.filter(({ problem }) => problem?.includes("sorts text by libc 2.99")).length === count;
+  };
+  await upgradeSystem(first);
+  await waitFor("the standby to find that no index uses the C library", () => differing(0));
+
+  await ask(cluster, primary, "CREATE DATABASE app");
+  await withClient({ ...serverConfig(cluster, cluster.node(primary)), database: "app" }, (client) =>
+    client.query(withLibcCollation("CREATE TABLE users (login text COLLATE english UNIQUE)")),
+  );
+  for (const name of [first, second]) await upgradeSystem(name);
+  await waitFor("both standbys to differ", () => differing(2));
+  await waitForText(doctor, /Failover would not work now: .*sorts text by libc 2\.99/s);
+  assert.match((await pgReplica(cluster, first, "failover", "--yes")).err, /sorts text by libc 2\.99/);
+
+  const before = await standing(cluster);
+  cluster.node(primary).killPostmaster();
+  await waitFor("a new promotion", async () => (await standing(cluster)).token !== before.token, 60_000);
+  await cluster.waitForHealthy();
+  assert.equal((await standing(cluster)).primary, primary);
+
+  await cluster.node(primary).killHost();
+  const advice = /run "pg_replica failover --candidate \w", and rebuild them/;
+  await waitForText(async () => (await cluster.node(first).view()).waitingFor ?? "", advice);
+  await succeed(cluster, first, "failover", "--candidate", second, "--yes");
+  assert.equal((await cluster.waitForPrimary([first, second])).name, second);
+  await waitForText(() => succeed(cluster, first, "history"), /is the primary and sorts text by libc 2\.99/);
+});

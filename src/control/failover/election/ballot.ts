@@ -8,12 +8,15 @@ import type { Member } from "../../state/member.js";
 import type { Recruit } from "../../state/promotion.js";
 import {
   isElectable,
+  isForHolderOnly,
   majorityOf,
   memberById,
   nodeName,
   unopenedPromotions,
   whyNotElectable,
 } from "../../state/queries.js";
+import { tokensEqual } from "../../values/token.js";
+import { collationDifference, sortsDifferently } from "../collations.js";
 import type { LeaderInput } from "../decisions.js";
 import { dataVoters, electors } from "../presence.js";
 import { isReserve } from "../quorum/sync-set.js";
@@ -75,7 +78,8 @@ function ballotWith(
     ? withOrigin(state, recruit, candidatesAmong(admitted, contenders.filter(isElectable)))
     : continuing;
   const electable = candidates.filter(({ member }) => isElectable(member));
-  const eligible = electable.filter((candidate) => hasUsableData(recruit, candidate, electable));
+  const usable = electable.filter((candidate) => hasUsableData(recruit, candidate, electable));
+  const eligible = usable.filter((candidate) => hasUsableIndexes(input, recruit, candidate, usable));
   return { ...counted, admitted, isWaived, contenders, candidates, eligible };
 }
 
@@ -92,11 +96,35 @@ function hasUsableData(recruit: Recruit, { node, report }: Candidate, rivals: re
   return report.damagedUpTo === undefined && (recruit.target === node || isOnlyChoice);
 }
 
+/**
+ * Whether the candidate's collations allow its promotion. One that sorts text differently must be named by an operator. Only the
+ * last primary needs no consent if all candidates differ, as after an upgrade of all machines: a server without standbys would
+ * start again too.
+ */
+function hasUsableIndexes(
+  input: LeaderInput,
+  recruit: Recruit,
+  { node }: Candidate,
+  rivals: readonly Candidate[],
+): boolean {
+  const { state } = input;
+  if (!sortsDifferently(input, node) || (recruit.target === node && isOperatorsTarget(state, recruit))) return true;
+  const lastOpened = state.promotions.findLast(({ hasOpened }) => hasOpened) ?? state.lastGranted;
+  if (node !== lastOpened?.holder) return false;
+  return isForHolderOnly(state, recruit) || rivals.every((rival) => sortsDifferently(input, rival.node));
+}
+
+/** False for a target that the leader has picked. A switchover's target has been checked, or was forced. */
+function isOperatorsTarget({ history, current }: ControlState, { reason }: Recruit): boolean {
+  const isAmended = history.some(({ kind, token }) => kind === "amendRecruit" && tokensEqual(token, current));
+  return reason === "operator" || reason === "switchover" || isAmended;
+}
+
 /** Says why a candidate is not eligible. The text follows its name. */
-export function whyIneligible({ member, report }: Candidate): string {
+export function whyIneligible(input: LeaderInput, { member, report }: Candidate): string {
   const data =
     report.dataCheck === "pending" ? "is checking its data files" : "has data files that are ahead of its WAL";
-  return whyNotElectable(member) ?? data;
+  return whyNotElectable(member) ?? (report.dataCheck ? null : collationDifference(input, member.id)) ?? data;
 }
 
 /**

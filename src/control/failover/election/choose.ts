@@ -9,6 +9,7 @@ import type { Member } from "../../state/member.js";
 import type { Recruit } from "../../state/promotion.js";
 import { isElectable, isForHolderOnly, unopenedPromotions } from "../../state/queries.js";
 import { tokensEqual } from "../../values/token.js";
+import { howToAcceptOrder } from "../collations.js";
 import type { LeaderInput } from "../decisions.js";
 import { compareHandicaps, handicapWorthLossOf, ownHandicapOf } from "../handicap.js";
 import { holderWaitMs } from "../lease.js";
@@ -62,7 +63,11 @@ function chooseInQuorumMode(input: LeaderInput, recruit: Recruit, ballot: Ballot
     .sort((a, b) => bySuitability(input, recruit, a, b) || byRank(input, a, b));
   const chosen = better.find((candidate) => shortfall(admitted, requirement, candidate) === 0) ?? usual;
   if (chosen !== undefined) return choiceOf(chosen, `Node ${name} has more WAL, but no further acknowledged commit.`);
-  return { why: `${name} has the best position but ${whyIneligible(first)}; ${remedyFor(first)} or allow data loss` };
+  const why = `${name} has the best position but ${whyIneligible(input, first)}`;
+  const consent = howToAcceptFirst(input, [first]);
+  return {
+    why: consent === "" ? `${why}; ${remedyFor(first)} or allow data loss` : `${why}; ${remedyFor(first)}${consent}`,
+  };
 }
 
 /**
@@ -80,6 +85,15 @@ function loneKeeper(input: LeaderInput, recruit: Recruit, ballot: Ballot, first:
   return isFit && comparePoints(last, first) === 0 ? last : undefined;
 }
 
+/** Advises the candidate with the most WAL among those that only their collations rule out. */
+function howToAcceptFirst(input: LeaderInput, candidates: readonly Candidate[]): string {
+  const sound = candidates.filter(({ report }) => report.dataCheck === undefined).sort((a, b) => byRank(input, a, b));
+  return howToAcceptOrder(
+    input,
+    sound.map(({ member }) => member),
+  );
+}
+
 function remedyFor({ member, report }: Candidate): string {
   const { tags } = member;
   if (isElectable(member)) return report.dataCheck === "pending" ? "wait" : "bring back a node that has its WAL";
@@ -90,8 +104,10 @@ function remedyFor({ member, report }: Candidate): string {
 function chooseInAsyncMode(input: LeaderInput, recruit: Recruit, ballot: Ballot, mayCatchUp: MayCatchUp): Choice {
   const { candidates, eligible } = ballot;
   if (eligible.length === 0) {
-    const reasons = candidates.map((candidate) => `${candidate.member.name} ${whyIneligible(candidate)}`).join(", ");
-    return { why: `no node that reported can be promoted: ${reasons}` };
+    const reasons = candidates
+      .map((candidate) => `${candidate.member.name} ${whyIneligible(input, candidate)}`)
+      .join(", ");
+    return { why: `no node that reported can be promoted: ${reasons}${howToAcceptFirst(input, candidates)}` };
   }
   const isForced = ({ id }: Member) => recruit.allowDataLoss && id === recruit.target;
   const caughtUp = eligible.filter(

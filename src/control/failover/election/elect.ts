@@ -5,6 +5,7 @@
 
 import type { Loss, Recruit } from "../../state/promotion.js";
 import { memberById } from "../../state/queries.js";
+import { howToAcceptOrder } from "../collations.js";
 import type { LeaderInput } from "../decisions.js";
 import { disabledSubscriptionsText } from "../lineage/subscriptions.js";
 import { admit } from "./admit.js";
@@ -13,6 +14,7 @@ import { choose } from "./choose.js";
 import { type Candidate, comparePoints } from "./evidence.js";
 import { lagOf, lossBy, risksCommits } from "./loss.js";
 import { judgeCrash } from "./wait-for-commits.js";
+import { whyFetchIsAwaited } from "./wait-for-fetch.js";
 import { whyReportsAreAwaited } from "./wait-for-reports.js";
 import { whyShutdownIsAwaited, whyTargetIsAwaited } from "./wait-for-target.js";
 
@@ -35,7 +37,7 @@ export function elect(input: LeaderInput, recruit: Recruit): Election {
 
   // 2. Does it suffice, and is more of it about to arrive?
   const ballot = ballotOf(input, recruit, admitted);
-  const unknown = whyTooLittleIsKnown(ballot) ?? whyReportsAreAwaited(input, recruit, ballot);
+  const unknown = whyTooLittleIsKnown(input, ballot) ?? whyReportsAreAwaited(input, recruit, ballot);
   if (unknown !== null) return { ready: false, why: unknown };
 
   // 3. Choose.
@@ -44,7 +46,10 @@ export function elect(input: LeaderInput, recruit: Recruit): Election {
   const { chosen } = choice;
 
   // 4. Wait for WAL or replay.
-  const awaited = whyTargetIsAwaited(input, recruit, ballot, chosen) ?? whyShutdownIsAwaited(input, recruit, ballot);
+  const awaited =
+    whyTargetIsAwaited(input, recruit, ballot, chosen) ??
+    whyShutdownIsAwaited(input, recruit, ballot) ??
+    whyFetchIsAwaited(input, recruit, ballot, chosen);
   if (awaited !== null) return { ready: false, why: awaited };
   const crash = judgeCrash(input, recruit, admitted, chosen);
   if (crash.waits) return { ready: false, why: crash.why };
@@ -64,9 +69,11 @@ export function elect(input: LeaderInput, recruit: Recruit): Election {
   return { ready: true, best: chosen, text, loss: lossBy(input, recruit, admitted, chosen), mayLoseCommits };
 }
 
-function whyTooLittleIsKnown({ shortfall, isWaived, eligible }: Ballot): string | null {
+function whyTooLittleIsKnown(input: LeaderInput, { shortfall, isWaived, candidates, eligible }: Ballot): string | null {
   if (!isWaived) return shortfall;
-  return eligible.length === 0 ? `no node that can be promoted has reported; ${shortfall}` : null;
+  if (eligible.length > 0) return null;
+  const members = candidates.toSorted((a, b) => comparePoints(b, a)).map(({ member }) => member);
+  return `no node that can be promoted has reported; ${shortfall}${howToAcceptOrder(input, members)}`;
 }
 
 /**

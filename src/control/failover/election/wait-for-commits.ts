@@ -14,6 +14,7 @@ import type { Recruit } from "../../state/promotion.js";
 import { comparePreference, isElectable, memberById } from "../../state/queries.js";
 import { lsnDifference } from "../../values/lsn.js";
 import { tokensEqual } from "../../values/token.js";
+import { sortsDifferently } from "../collations.js";
 import type { LeaderInput } from "../decisions.js";
 import { holderWaitMs } from "../lease.js";
 import { dataVoters, heardWithin, isRejoining } from "../presence.js";
@@ -91,7 +92,7 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, admitted: Admit
 }
 
 /**
- * Says which former primary has more WAL than `chosen`, but was passed over because its data files are in doubt, or returns null.
+ * Says which former primary has more WAL than `chosen`, but was passed over because its data files or its collations are in doubt, or returns null.
  * Like one that still recovers, it gets `pg_replica.crash_recovery_timeout` to finish its check or hand its WAL over.
  */
 function whyDataCheckIsAwaited(
@@ -105,12 +106,14 @@ function whyDataCheckIsAwaited(
   const waitedMs = now - Math.max(outageSinceMs, lastAdvanceMs(state, gossip));
   const doubted = candidatesAmong(admitted, dataVoters(input)).find((candidate) => {
     const { node, report } = candidate;
-    const isAhead = report.dataCheck !== undefined && !report.damagedUpTo && comparePoints(candidate, chosen) > 0;
+    const isInDoubt =
+      report.dataCheck !== undefined || (node === admitted.lastPrimary && sortsDifferently(input, node));
+    const isAhead = isInDoubt && !report.damagedUpTo && comparePoints(candidate, chosen) > 0;
     const mayWait = waitedMs <= (gossip.get(node)?.gossip.crashWaitMs ?? 0);
     return isAhead && mayWait && heardWithin(input, node, holderWaitMs(state.leaseMs));
   });
   if (doubted === undefined) return null;
-  const awaited = `${doubted.member.name} to check its data files or hand over its WAL`;
+  const awaited = `${doubted.member.name} to ${doubted.report.dataCheck ? "check its data files or " : ""}hand over its WAL`;
   return `${chosen.member.name} may lack commits; waiting for ${awaited}, up to pg_replica.crash_recovery_timeout`;
 }
 

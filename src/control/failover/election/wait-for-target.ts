@@ -18,7 +18,7 @@ import { type Candidate, candidatesAmong, ceilingOf, hasShutdownCheckpoint } fro
 /** The time for the other nodes to learn of the target, and to offer it their WAL. */
 const offerDelayMs: Millis = 500;
 /** How long a fetch of offered WAL may make no progress. */
-const fetchStallMs: Millis = 3000;
+export const fetchStallMs: Millis = 3000;
 
 /** Says why `chosen` is not promoted yet, or returns null if the target cannot be expected to catch up with it. */
 export function whyTargetIsAwaited(

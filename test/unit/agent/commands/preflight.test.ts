@@ -163,13 +163,18 @@ describe("a switchover in a cluster with two collation versions", () => {
   const shown = warning("collation", "c", "c sorts text by libc 2.36 and not 2.28", "Install the same version.");
   const mismatch = findingOf({ sortsDifferently: true }, shown);
   const mixed = { members: { c: { mismatches: [mismatch] } } };
+  const upgraded = { members: { b: mixed.members.c, c: mixed.members.c } };
+  testCases({ force: true }, [
+    ["if it is forced, but names none of the standbys that all differ", upgraded, /sorts text/],
+  ]);
   testCases({ target: "c" }, [
     ["if the named candidate differs from the primary", mixed, /^c sorts text by libc 2.36/],
     ["if only the candidate's clock differs", { members: { c: { mismatches: [{ ...shown, check: "clock" }] } } }, null],
   ]);
   testCases({ target: "b" }, [["if only another standby differs", mixed, null]]);
   testCases({}, [
-    ["if the election could choose the standby that differs", mixed, /^c sorts text/],
+    ["if another standby can take over", mixed, null],
+    ["if all standbys differ", upgraded, /sorts text/],
     ["if the standby that differs is down", { ...mixed, dead: [3] }, null],
   ]);
   testCases({ target: "c", force: true }, [

@@ -204,14 +204,11 @@ describe("an asynchronous election", () => {
     const gossip = heard({ ...reported, 1: { reliedOn: [], ...reported[1] } });
     return elect(cluster, { 2: at("0/300"), 3: at(lsnOfC) }, { gossip, ...change });
   }
-  const libc = (version: string) => ({ collations: { libc: version } });
 
-  test("chooses last a node that cannot be promoted or reached, or sorts text differently", () => {
+  test("chooses last a node that cannot be promoted or reached", () => {
     assert.equal(winner({}), "promote 2");
     assert.equal(winner({ 2: unfit }), "promote 3");
     assert.equal(winner({ 1: { role: "stopped" }, 2: {}, 3: reporting(closed(2)) }), "promote 3");
-    assert.equal(winner({ 1: libc("2.36"), 2: libc("2.41"), 3: libc("2.36") }), "promote 3");
-    assert.equal(winner({ 1: libc("2.36"), 2: libc("2.41"), 3: unfit }, {}, "0/400"), "promote 2");
   });
 
   test("does not blame a node that the last primary could reach", () => {
@@ -227,7 +224,6 @@ describe("an asynchronous election", () => {
     assert.equal(winner({}, { gossip: heard({ 2: {}, 3: reporting(closed(2)) }) }), "promote 2");
     assert.equal(winner({ ...unreachable, 2: unfit }), "promote 3");
     assert.equal(winner({ ...unreachable, 1: { role: "stopped", reliedOn: [3] } }), "promote 3");
-    assert.equal(winner({ 1: { ...libc("2.36"), reliedOn: [2] }, 2: libc("2.41"), 3: libc("2.36") }), "promote 2");
   });
 
   test("passes over a node with a handicap only within the lag limit", () => {

@@ -163,7 +163,7 @@ test("a standby with a handicap counts only if no standby without one keeps up",
     return successorsOf(input, new Map(pursuits));
   };
   assert.deepEqual(successors({ 2: "other-collation" }), waitsFor([3], 1));
-  assert.deepEqual(successors({ 2: "other-collation", 3: "unfit" }), waitsFor([2], 1));
+  assert.deepEqual(successors({ 2: "other-collation", 3: "unfit" }), waitsFor([3], 1));
   assert.deepEqual(successors({ 2: "unfit", 3: "unfit" }), waitsFor([2, 3], 1));
   assert.deepEqual(successors({ 2: "other-collation" }, 3), waitsFor([2, 3], 1));
 });

@@ -132,7 +132,7 @@ test("in asynchronous mode, a healthier node wins if it has every commit, and is
   assert.equal(after("0/300", late), "promote 2");
 });
 
-test("of several healthier nodes, the healthiest wins, and then the one with the most WAL", () => {
+test("of several healthier nodes that may be promoted, the one with the most WAL wins", () => {
   const cluster = steadyCluster(five);
   const { first } = cluster;
   cluster.begin();
@@ -142,5 +142,5 @@ test("of several healthier nodes, the healthiest wins, and then the one with the
     2: unfit,
     3: { collations: { libc: "2.28" } },
   });
-  assert.equal(elect(cluster, given, { gossip }), "promote 5");
+  assert.equal(elect(cluster, given, { ...late, gossip }), "promote 5");
 });
