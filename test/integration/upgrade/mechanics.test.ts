@@ -211,12 +211,12 @@ test("the rehearsal logs in through PGPASSFILE and carries a slot, and the check
   await session.query("SELECT pg_reload_conf()");
   process.env.PGPASSFILE = join(primary.directory, "passwords");
   writeFileSync(process.env.PGPASSFILE, "*:*:*:*:secret\n", { mode: 0o600 });
-  const { problems, warnings, lostSlots, rehearsalMs } = await check(true);
+  const { problems, warnings, lostSlots, staleIndexes, rehearsalMs } = await check(true);
   primary.write("pg_hba.conf", rules);
   await session.query("SELECT pg_reload_conf(), pg_terminate_backend(active_pid, 60000) FROM pg_replication_slots");
   await session.query("DROP SUBSCRIPTION s");
   await Promise.all([session.end(), ended]);
-  assert.deepEqual({ problems, lostSlots }, { problems: [], lostSlots: [] });
+  assert.deepEqual({ problems, lostSlots, staleIndexes }, { problems: [], lostSlots: [], staleIndexes: 1 });
   assert.notEqual(rehearsalMs, null);
   assert.match(
     warnings.map(({ problem }) => problem).join("\n"),
