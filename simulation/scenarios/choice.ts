@@ -61,18 +61,14 @@ export const standbyWithoutSlotIsAhead: Scenario = {
   knobs: { quorum: true, retention: true },
   async run(script) {
     const [primary, lacking, other] = await script.trio();
-    const losesSlots = ({ id }: AgentHost) =>
-      script
-        .agent(other.id)
-        .agent.view()
-        .members.find((member) => member.id === id)?.facts?.losesSlots;
+    const lacksSlots = ({ id }: AgentHost) =>
+      script.agent(other.id).agent.components?.gossipTable.gossip.get(id)?.gossip.facts?.lacksSlots;
     await script.until("copies of the slot", () =>
       [lacking, other].every(({ retained }) => retained.slots.has("cdc0")),
     );
     lacking.retained.slots.delete("cdc0");
     lacking.retained.capacity = lacking.retained.slots.size;
-    await script.sleep(10_000);
-    script.expect(losesSlots(lacking) === true && !losesSlots(other), "one standby to lack the slot");
+    await script.until("one standby to lack the slot", () => lacksSlots(lacking) && !lacksSlots(other));
     await expectCatchUp(script, primary, lacking, other);
     script.expect(other.retained.slots.has("cdc0"), "the slot to survive");
     lacking.retained.capacity = other.retained.capacity;

@@ -26,7 +26,7 @@ export const sickNodes: readonly Mutant[] = [
       "3",
       "A standby that lacks a slot is promoted before the other has fetched its WAL.",
       "src/control/failover/election/wait-for-fetch.js",
-      { "!losesSlots(input, chosen.node)": "true" },
+      { "!lacksSlots(input, chosen.node)": "true" },
     ),
   ),
   exposedBy(

@@ -57,7 +57,7 @@ const refreshTimeoutMs = 3000;
 const refreshPollMs = 50;
 
 const unchecked = findingOf(
-  { refusesSwitchover: true, losesSlots: true },
+  { refusesSwitchover: true, losesSlots: true, lacksSlots: true },
   skipped("slots", "its replication slots are still being restored"),
 );
 

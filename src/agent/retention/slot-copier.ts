@@ -50,6 +50,7 @@ export class SlotCopier {
    */
   async follow(whyNotRetained: (slot: RecordedSlot) => Obstacle | null): Promise<Finding[]> {
     await this.#begin(false);
+    const keptByFailover = new Set<string>();
     for (const slot of this.#record.slots) {
       const { name, restartLsn, logical } = slot;
       const present = slotNamed(this.#listing.slots, name);
@@ -65,7 +66,9 @@ export class SlotCopier {
       if (!isTooOld && !isTooNew && !awaitsSnapshot) invalid ??= await this.#write(slot, facts);
       // Prefer the reason why the WAL is not retained, because fetching WAL or restarting would not help then.
       const isAboutWal = invalid === obstacles.noWal || invalid === obstacles.removedWal;
-      const obstacle = (isAboutWal ? notRetained : null) ?? invalid ?? notRetained ?? whyNotReady(slot, facts);
+      const loss = (isAboutWal ? notRetained : null) ?? invalid ?? notRetained;
+      if (loss === null) keptByFailover.add(name);
+      const obstacle = loss ?? whyNotReady(slot, facts);
       if (obstacle !== null) this.#obstacles.set(name, obstacle);
       // Keep an invalidated copy as evidence that the rows are gone. PostgreSQL does not offer it to consumers.
       const isEvidence =
@@ -76,7 +79,7 @@ export class SlotCopier {
     if (memberById(state(), selfId)?.tags.novote) return [];
     return [...this.#obstacles].map(([name, { cause, fix }]) =>
       findingOf(
-        { refusesSwitchover: true, losesSlots: true },
+        { refusesSwitchover: true, losesSlots: true, ...(!keptByFailover.has(name) && { lacksSlots: true }) },
         warning("slots", name, `promoting it would lose replication slot "${name}": ${cause}`, fix),
       ),
     );

@@ -51,8 +51,8 @@ export function handicapWorthLossOf(input: Input, member: Member): Handicap {
  * True if the node's promotion would lose a replication slot. The last primary has the originals. This is no handicap, because a
  * slot is not worth a commit.
  */
-export function losesSlots({ state, gossip }: Omit<Input, "now">, id: NodeId): boolean {
-  return id !== state.lastGranted?.holder && gossip.get(id)?.gossip.facts?.losesSlots === true;
+export function lacksSlots({ state, gossip }: Omit<Input, "now">, id: NodeId): boolean {
+  return id !== state.lastGranted?.holder && gossip.get(id)?.gossip.facts?.lacksSlots === true;
 }
 
 /** True for a running standby, other than the last primary, that could take over with every slot. */
@@ -60,13 +60,13 @@ export function keepsSlots(input: Input, member: Member): boolean {
   const { state, gossip } = input;
   const { id } = member;
   const isRunning = heardWithin(input, id, state.leaseMs) && gossip.get(id)?.gossip.role === "standby";
-  return isRunning && id !== state.lastGranted?.holder && mayTakeOver(input, member) && !losesSlots(input, id);
+  return isRunning && id !== state.lastGranted?.holder && mayTakeOver(input, member) && !lacksSlots(input, id);
 }
 
 /** True if an election would rather have another node fetch this one's WAL than promote it. */
 export function yieldsToOthers(input: Input, id: NodeId): boolean {
   if (sortsDifferently(input, id)) return true;
-  return losesSlots(input, id) && input.state.members.some((member) => keepsSlots(input, member));
+  return lacksSlots(input, id) && input.state.members.some((member) => keepsSlots(input, member));
 }
 
 function lastPrimaryOf({ state, gossip }: Omit<Input, "now">): Gossip | undefined {

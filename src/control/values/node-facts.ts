@@ -16,6 +16,8 @@ export const flagNames = [
   "refusesSwitchover",
   // The reason for `refusesSwitchover` is a replication slot that the node could not take over.
   "losesSlots",
+  // Even a failover, which ends the transactions that endanger a copy, would lose that slot. Absent before 0.11.0.
+  "lacksSlots",
   // Its WAL receiver or replay hangs. That is not `cannotReplicate`, which would refuse the restart that cures it.
   "isHung",
   // A test write hangs or fails, so it could not stop its WAL receiver for an election either.

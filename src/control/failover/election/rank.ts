@@ -4,7 +4,7 @@ import type { Millis } from "../../../raft/types.js";
 import type { Recruit } from "../../state/promotion.js";
 import { comparePreference, unopenedPromotions } from "../../state/queries.js";
 import type { LeaderInput } from "../decisions.js";
-import { compareHandicaps, handicapOf, losesSlots } from "../handicap.js";
+import { compareHandicaps, handicapOf, lacksSlots } from "../handicap.js";
 import { type Candidate, comparePoints } from "./evidence.js";
 
 /** The best-ranked node. A requested target wins instead if its position is equal, or if data loss was allowed. */
@@ -54,7 +54,7 @@ export function byRank(input: LeaderInput, a: Candidate, b: Candidate): number {
     comparePoints(b, a) ||
     byIntegrity(a, b) ||
     byFitness(input, a, b) ||
-    Number(losesSlots(input, a.node)) - Number(losesSlots(input, b.node)) ||
+    Number(lacksSlots(input, a.node)) - Number(lacksSlots(input, b.node)) ||
     comparePreference(input.state, a.member, b.member) ||
     bySpeed(a, b) ||
     a.member.id - b.member.id

@@ -9,7 +9,7 @@ import type { Recruit } from "../../state/promotion.js";
 import { tokensEqual } from "../../values/token.js";
 import { sortsDifferently } from "../collations.js";
 import type { LeaderInput } from "../decisions.js";
-import { handicapOf, keepsSlots, losesSlots } from "../handicap.js";
+import { handicapOf, keepsSlots, lacksSlots } from "../handicap.js";
 import type { Ballot } from "./ballot.js";
 import { type Candidate, comparePoints } from "./evidence.js";
 import { hasEveryCommit } from "./suffice.js";
@@ -34,7 +34,7 @@ function whyCommitsAreAwaited(input: LeaderInput, { admitted, candidates }: Ball
 }
 
 function whySlotsAreAwaited(input: LeaderInput, { contenders, eligible }: Ballot, chosen: Candidate): string | null {
-  if (!losesSlots(input, chosen.node)) return null;
+  if (!lacksSlots(input, chosen.node)) return null;
   const isAwaited = (member: Member) => {
     if (!keepsSlots(input, member) || handicapOf(input, member) !== "fit") return false;
     // Its replay does not prolong the wait for a report, because a backlog can take hours.

@@ -4,7 +4,7 @@ import type { Millis } from "../../../raft/types.js";
 import type { Recruit } from "../../state/promotion.js";
 import { byPreference, isElectable, isForHolderOnly, memberById } from "../../state/queries.js";
 import type { LeaderInput } from "../decisions.js";
-import { handicapOf, losesSlots } from "../handicap.js";
+import { handicapOf, lacksSlots } from "../handicap.js";
 import { hasPrimaryExited, heardWithin, isActive } from "../presence.js";
 import { plannedLimitMs } from "../switchover.js";
 import type { Ballot } from "./ballot.js";
@@ -39,7 +39,7 @@ function isWinnerCertain(input: LeaderInput, { target }: Recruit, { admitted, co
     .filter((member) => isElectable(member) && member.id !== admitted.lastPrimary)
     .sort((a, b) => Number(b.id === target) - Number(a.id === target) || byPreference(input.state, a, b));
   const [favorite] = candidatesAmong(admitted, favorites.slice(0, 1));
-  if (favorite === undefined || (favorite.node !== target && losesSlots(input, favorite.node))) return false;
+  if (favorite === undefined || (favorite.node !== target && lacksSlots(input, favorite.node))) return false;
   return handicapOf(input, favorite.member) === "fit" && hasAllWal(admitted, favorite);
 }
 

@@ -75,7 +75,7 @@ for (const [mode, create] of [
   });
 
   describe(`slots in ${mode} mode`, () => {
-    const lacking = { facts: { losesSlots: true } } as const;
+    const lacking = { facts: { lacksSlots: true } } as const;
 
     test("of two equal standbys, the one with the slots is promoted", () => {
       assert.equal(outcome({ 2: lacking, 3: {} }, level), "promote 3");
