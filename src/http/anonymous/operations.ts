@@ -13,11 +13,17 @@ function anonymousRequester(requester: string): string {
   return `${user === updateUser ? user : "an operator"}${node === undefined ? "" : ` on node ${node}`}`;
 }
 
+/** The texts of other steps can name a role, a parameter or a restore point. */
+function anonymousStep(text: string, { action, node }: BaseStep): string {
+  if (["switchover", "awaitReplay", "checkLimits"].includes(action)) return text;
+  return action === "restart" ? text.replace(/ to lower .*(?=, which)/, "") : `${action} (${node})`;
+}
+
 /** Keeps only what all kinds of operation have. */
 const basePlan = fields<BasePlan>({
   kind: shown,
   timeoutMs: shown,
-  steps: each<BaseStep>({ action: shown, node: shown, text: shown }),
+  steps: each<BaseStep>({ action: shown, node: shown, text: anonymousStep }),
 });
 
 export const anonymousOperations = cached(

@@ -26,7 +26,8 @@ const restore = planClusterRestore({
   source: { backup, stop: { kind: "latest" }, timeline: 2 },
 } as Parameters<typeof planClusterRestore>[0]);
 const step = { action: "restart", node: "b", text: "restart b" } as const;
-const restart = { kind: "rollingRestart", primary: "a", timeoutMs: 1000, steps: [step, step] } as const;
+const lowering = { ...step, text: `restart b in place to lower ${value}, which interrupts writes` };
+const restart = { kind: "rollingRestart", primary: "a", timeoutMs: 1000, steps: [step, lowering] } as const;
 
 const events = {
   setRepository: `Backups were set up in ${location}.`,
