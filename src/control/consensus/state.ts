@@ -58,7 +58,15 @@ import {
   refuseUnknown,
 } from "../state/outcome.js";
 import type { Promotion } from "../state/promotion.js";
-import { currentHolder, isElectable, memberById, nodeName, promotionsKept, showToken } from "../state/queries.js";
+import {
+  currentHolder,
+  isElectable,
+  isOperatorsTarget,
+  memberById,
+  nodeName,
+  promotionsKept,
+  showToken,
+} from "../state/queries.js";
 import { tagsSchema } from "../state/tags.js";
 import { parse } from "../values/schema.js";
 import { formatToken, tokensEqual } from "../values/token.js";
@@ -544,7 +552,10 @@ function amendRecruit(state: ControlState, command: CommandOf<"amendRecruit">, p
   if (state.phase.kind !== "recruit") return refusePhase(state, "amendRecruit");
   if (target !== null && !isElectable(memberById(state, target))) return refuseTarget(state, target);
   const { phase } = state;
-  if (phase.target === target && phase.allowDataLoss === allowDataLoss) return accept(state, { ok: true, token });
+  // The entry in history also records that an operator wants this target, which the leader may have picked by itself.
+  const isOnRecord = target === null || (state.protocol ?? 0) < 7 || isOperatorsTarget(state, phase);
+  const isSame = phase.target === target && phase.allowDataLoss === allowDataLoss;
+  if (isSame && isOnRecord) return accept(state, { ok: true, token });
   const next: ControlState = { ...state, phase: { ...phase, target, allowDataLoss } };
   const name = target === null ? null : nodeName(state, target);
   return accept(note(next, command, place, token, name, command.text), { ok: true, token });

@@ -136,3 +136,9 @@ export function unclaimedPermit({ restartPermit, current }: ControlState): Resta
 export function isForHolderOnly({ paused }: ControlState, { reason, target }: Recruit): boolean {
   return paused && reason === "released" && target !== null;
 }
+
+/** False for a target that the leader has picked. A switchover's target has been checked, or was forced. */
+export function isOperatorsTarget({ history, current }: ControlState, { reason }: Recruit): boolean {
+  const isAmended = history.some(({ kind, token }) => kind === "amendRecruit" && tokensEqual(token, current));
+  return reason === "operator" || reason === "switchover" || isAmended;
+}

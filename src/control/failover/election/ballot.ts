@@ -9,13 +9,13 @@ import type { Recruit } from "../../state/promotion.js";
 import {
   isElectable,
   isForHolderOnly,
+  isOperatorsTarget,
   majorityOf,
   memberById,
   nodeName,
   unopenedPromotions,
   whyNotElectable,
 } from "../../state/queries.js";
-import { tokensEqual } from "../../values/token.js";
 import { collationDifference, sortsDifferently } from "../collations.js";
 import type { LeaderInput } from "../decisions.js";
 import { dataVoters, electors } from "../presence.js";
@@ -112,12 +112,6 @@ function hasUsableIndexes(
   const lastOpened = state.promotions.findLast(({ hasOpened }) => hasOpened) ?? state.lastGranted;
   if (node !== lastOpened?.holder) return false;
   return isForHolderOnly(state, recruit) || rivals.every((rival) => sortsDifferently(input, rival.node));
-}
-
-/** False for a target that the leader has picked. A switchover's target has been checked, or was forced. */
-function isOperatorsTarget({ history, current }: ControlState, { reason }: Recruit): boolean {
-  const isAmended = history.some(({ kind, token }) => kind === "amendRecruit" && tokensEqual(token, current));
-  return reason === "operator" || reason === "switchover" || isAmended;
 }
 
 /** Says why a candidate is not eligible. The text follows its name. */
