@@ -223,6 +223,9 @@ export const otherMessages: Readonly<Record<string, readonly string[]>> = {
     "shut down",
     'The restart of node "',
     "The switchover was canceled by an operator.",
+    "to accept writes",
+    "to lower",
+    "waiting for",
     "without progress",
   ],
   "Linux, the C library, and an operator's commands": [
