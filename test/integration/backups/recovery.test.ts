@@ -396,7 +396,7 @@ test("a restore ends at damaged WAL only if that is its target, and no later tim
   await server.query("SELECT pg_logical_emit_message(true, 'test', repeat('x', 20000))");
   damage(path, readFileSync(join(server.pgdata, path)).indexOf("to be overwritten"));
   await insert(7);
-  const time = String(await server.value("now()::text"));
+  const time = String(await server.value("SELECT clock_timestamp()::text"));
   await archiveNow(server.dsn);
   await assert.rejects(restore(time, rowsOf), /the archived WAL after \S+ is damaged/);
   const refusal = await restore("latest", rowsOf).catch((error) => `${error.message} ${error.hint}`);
