@@ -105,7 +105,7 @@ const cases: Readonly<Record<Outage, readonly [Case, ...Case[]]>> = {
       name: "primary-site-lost",
       knobs: under({ second_site: "required" }),
       cause: lostAfter(),
-      remedies: ["start n2", "config set quorum.second_site=off"],
+      remedies: ["start n2", "config unset quorum.second_site"],
     },
     {
       name: "strict-primary-lost",
@@ -119,7 +119,7 @@ const cases: Readonly<Record<Outage, readonly [Case, ...Case[]]>> = {
       name: "required-site-lost",
       knobs: under({ second_site: "required" }),
       cause: lostAfter((script) => makePrimary(script, 1)),
-      remedies: ["config set quorum.second_site=off"],
+      remedies: ["config unset quorum.second_site"],
     },
     {
       name: "strict-standby-lost",

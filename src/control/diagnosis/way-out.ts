@@ -100,6 +100,7 @@ function bindingRules({ policies, waitingFor }: NodeView): string[] {
 
 /** A cluster of three data nodes is strict by default, so it is not enough to unset that rule. */
 function switchOff(rules: readonly string[]): string {
+  if (!rules.includes("strict")) return unset(rules);
   return `"pg_replica config set ${rules.map((rule) => `quorum.${rule}=off`).join(" ")}"`;
 }
 
