@@ -12,8 +12,8 @@ import { holds } from "../../world/postgres/wal.js";
 export function checkCopies({ knobs, truth, servers }: Cluster, primary: Server, at: number, needsCopy: boolean): void {
   const { second_site, strict = needsCopy } = truth.config?.document.quorum ?? {};
   if ((knobs.sites === null && !strict) || truth.durability.inForce === null) return;
-  // An adopted primary's own standbys, which are not simulated, have the copy.
-  if (knobs.sites === null && primary.inheritedList !== null) return;
+  // An adopted primary's own standbys, which are not simulated, have the copy until a reload has replaced its list.
+  if (knobs.sites === null && knobs.inheritedAcks > 0) return;
   // A standby may have begun a rejoin or lost WAL since it confirmed the write.
   const hasCopy = ({ rejoin, branch, flushed, lostRecords }: Server) =>
     rejoin !== null ||
